@@ -58,12 +58,23 @@ int RunVerb(Context* context) {
   return kCommands->at(context->arguments().verb)(context);
 }
 
+// An error can repeat a misplaced URL of Redis.
+std::string WithoutPasswords(std::string text) {
+  constexpr absl::string_view kSeparator = "://";
+  for (size_t start = 0; (start = text.find(kSeparator, start)) != text.npos;) {
+    start += kSeparator.size();
+    const size_t at = text.rfind('@', text.find_first_of(" \n", start));
+    if (at != text.npos && at > start) text.replace(start, at - start, "…");
+  }
+  return text;
+}
+
 }  // namespace
 
 int Run(int argc, const char* const* argv, const Io& io) {
   const ParsedArguments parsed = ParseArguments(argc, argv);
   *io.out << parsed.output << std::flush;
-  *io.err << parsed.error << std::flush;
+  *io.err << WithoutPasswords(parsed.error) << std::flush;
   if (!parsed.arguments) return parsed.exit_code;
   Context context(*parsed.arguments, io);
   if (const absl::Status status = context.OpenSecurity(); !status.ok()) {

@@ -105,7 +105,7 @@ TEST_F(CliConflict, SelectsALostWriteByVersionWhenAKeyHasSeveral) {
 }
 
 TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
-  constexpr int kKeys = 130;  // More than one request resolves.
+  constexpr int kKeys = 1030;  // More than one request resolves.
   cluster_->SetBoth("A", "B", LinkProxy::Mode::kCut);
   for (int i = 0; i < kKeys; ++i) {
     for (const std::string id : {"A", "B"})
@@ -116,7 +116,7 @@ TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
   ASSERT_THAT(listed, SizeIs(kKeys));
   const Finished resolved =
       RunAt("A", {"conflicts", "resolve", "--prefix", "p/", "--keep", "loser", "--request-id", "r"});
-  EXPECT_THAT(resolved.out, HasSubstr(", 130 conflicts resolved\n")) << resolved.err;
+  EXPECT_THAT(resolved.out, HasSubstr(", 1030 conflicts resolved\n")) << resolved.err;
   EXPECT_EQ(RunAt("A", {"get", listed.back()["key"], "-o", "raw"}).out,
             listed.back()["loser"]["value"]["text"].get<std::string>());
   ASSERT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(1));

@@ -297,6 +297,9 @@ constexpr Case kCases[] = {
     {"A: RPUSH w, EXPIRE 600; settle; A: PERSIST; B: RPUSH x", "[w,x]"},
     {"A: RPUSH w, EXPIRE 600; settle; A: LPOP; A: RPUSH y", "[y]"},
     {"A: INCRBY 1, EXPIRE 600; settle; A: SET 7; B: INCRBY 1", "7"},
+    // The expiry of a collection ends with its last element.
+    {"A: HSET a 1; settle; B: EXPIRE 600; A: HDEL a; A: HSET b 2", "{b=2}"},
+    {"A: HSET a 1; settle; A: HDEL a; A: HSET b 2; B: EXPIRE 600", "{b=2} with an expiry"},
     // A take ends only what it has read.
     {"B: RPUSH x; A: TAKE", "[x]"},
     {"B: RPUSH x; A: RPUSH y; A: TAKE", "[x]"},
@@ -362,7 +365,6 @@ constexpr Loss kLosses[] = {
     {"B: ZADD 1 m; A: ZADD 2 m", "{m=2}", "{m=1}"},
     {"B: HSET a 10; A: DEL; B: HINCRBY a 1", "{a=1}", "{a=11}"},
     {"B: HSET a 10; A: DEL; A: HINCRBY a 1", "{a=1}", "{a=11}"},
-    {"B: HSET a 1; A: DEL; A: HSET a 2", "{a=2}", "{a=1}"},
     {"A: HINCRBY a 1; settle; B: HDEL a; A: HINCRBY a 5", "no value", "{a=6}"},
     {"A: HINCRBY a 1; settle; B: DEL; A: HINCRBY a 5", "no value", "{a=6}"},
     {"A: ZINCRBY 1 m; settle; B: DEL; A: ZINCRBY 0.5 m", "no value", "{m=1.5}"},
@@ -395,6 +397,24 @@ INSTANTIATE_TEST_SUITE_P(All, LostWrites, ::testing::ValuesIn(kLosses));
 TEST(ElementThatItsOwnSideHasDeleted, IsNotLostInACatchUp) {
   PlayInEveryOrder("B: RPUSH w; B: DEL; B: RPUSH x; A: DEL", /*is_catch_up=*/true,
                    [](Stage& stage) { EXPECT_EQ(stage.Losers(), "x"); });
+}
+
+// In the first two, the element survives a merge with one deletion, and then meets another one.
+TEST(LostElement, IsInTheLedger) {
+  for (const char* const steps :
+       {"A: RPUSH w; settle; A: DEL; B: RPUSH lost; C: DEL; B: RPUSH z; A>B; B>A",
+        "A: HSET w 1; settle; A: DEL; B: HSET y lost; C: DEL; A: HSET z 3; A>B; B>A",
+        "B: HSET a lost; A: DEL; A: HSET a 2"}) {
+    for (const bool is_catch_up : {false, true}) {
+      PlayInEveryOrder(steps, is_catch_up,
+                       [](Stage& stage) { EXPECT_NE(stage.Losers().find("lost"), std::string::npos); });
+    }
+  }
+}
+
+TEST(RefilledList, KeepsItsOwnExpiryAgainstAnEarlierPersist) {
+  PlayInEveryOrder("A: RPUSH w, EXPIRE 600; settle; B: PERSIST; A: TAKE; A: RPUSH x, EXPIRE 60",
+                   /*is_catch_up=*/true, [](Stage& stage) { stage.Expect("[x] with an expiry"); });
 }
 
 TEST(SurvivorOfAMerge, IsNotLostToALaterDeletion) {

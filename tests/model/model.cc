@@ -164,7 +164,7 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
 void Header::EndValue(bool ends_elements) {
   if (ends_elements) closed_.RaiseAll(known_);
   kind_.reset();
-  base_has_value_ = is_empty_ = false;
+  base_has_value_ = is_empty_ = has_older_elements_ = false;
   created_ = {};
   expiries_ = renewals_ = increments_ = additions_ = {};
 }
@@ -296,15 +296,22 @@ void Header::ChooseKind(const Header& a, const Header& b) {
 // collection is empty.
 void Header::AddRegisters(const Header& side, const Header& other) {
   if (side.kind_ != kind_) return;
+  const auto is_removed = [&](const Edit* edit) {
+    return other.Knew(edit->timestamp) && edit->timestamp < other.created_;
+  };
+  const bool is_refilled = side.CollectionKind() && other.CollectionKind() && !other.has_older_elements_ &&
+                           absl::c_all_of(side.additions_, is_removed);
   for (const Edit* change : side.expiries_) {
     const bool is_replaced = other.Knew(change->timestamp) && !Has(other.expiries_, change);
-    if (!is_replaced && !side.is_empty_ && BaseTimestamp() <= change->timestamp) AddOnce(change, &expiries_);
+    const bool is_emptied = side.is_empty_ || (is_refilled && change->timestamp < other.created_);
+    if (!is_replaced && !is_emptied && BaseTimestamp() <= change->timestamp) AddOnce(change, &expiries_);
   }
   for (const Edit* renewal : side.renewals_) {
     if (base_has_value_) AddOnce(renewal, &renewals_);
   }
   if (!IsString() && !side.HasLiveAddition(*this)) return;
   is_empty_ &= side.is_empty_;
+  has_older_elements_ |= !IsString() && (side.has_older_elements_ || !IsLive(side.created_));
   for (const Edit* addition : side.additions_) {
     if (IsLive(addition->timestamp)) AddOnce(addition, &additions_);
   }

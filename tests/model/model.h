@@ -149,6 +149,7 @@ class Header {
   bool is_plain_ = false;                // The version is a Delete, or a Put of a string.
   bool base_has_value_ = false;          // The base is a Put of a string, which has not expired.
   bool is_empty_ = false;                // The writers of this collection have seen no elements in it.
+  bool has_older_elements_ = false;      // A merge has ended the creation of a collection, but not all of it.
   Timestamp created_;                    // The write that has created the value, or the removed string.
   Edits expiries_;                       // These two have the edits that no later one has seen.
   Edits renewals_;

@@ -52,6 +52,8 @@ class LedgerTest(ServerTest):
             self.later(self.a).pipeline("DEL jobs", "RPUSH jobs new")
         self.assertEqual([line.split()[2] for line in self.cli("conflicts").splitlines()[1:]],
                          [f"#{i}=job{i}" for i in range(len(JOBS))])
+        with self.assertRaisesRegex(AssertionError, "did you mean loser"):
+            self.cli("conflicts", "resolve", "jobs", "--keep", "looser")
         self.restore("jobs", "--field", "#7")
         self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [b"job7", b"new"])
         self.restore("jobs")
@@ -98,12 +100,37 @@ class LedgerTest(ServerTest):
         self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
         self.assertEqual(self.a.pipeline(*reads), [b"6"] * 4)
 
+    def test_spares_an_element_that_has_changed_since_unless_it_is_named(self):
+        self.a.call("HSET", "cart", "tea", 10)
+        with self.cut(conflicts=2):
+            self.b.pipeline("HINCRBY cart tea 5", "HSET cart milk 1")
+            self.later(self.a).call("DEL", "cart")
+        self.a.call("HINCRBY", "cart", "tea", 100)
+        self.restore("cart")
+        self.assertEqual(self.a.call("HMGET", "cart", "milk", "tea"), [b"1", b"100"])
+        with self.assertRaisesRegex(AssertionError, "1 conflict stays open"):
+            self.restore("cart")
+        self.restore("cart", "--field", "tea")
+        self.assertEqual(self.a.call("HGET", "cart", "tea"), b"15")
+
+    def test_a_number_in_a_list_selects_only_one_element(self):
+        with self.cut(conflicts=2):
+            for job in "x", "y":
+                self.b.call("RPUSH", "jobs", job)
+            self.later(self.a).call("DEL", "jobs")
+        with self.assertRaisesRegex(AssertionError, "specify the loser"):
+            self.restore("jobs", "--field", "#0")
+        self.restore("jobs", "--field", "#0", "--loser", self.cli("conflicts", "-o", "raw").split()[1])
+        self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [b"x"])
+
     def test_an_element_does_not_replace_a_key_of_another_type(self):
         with self.cut(conflicts=2):
             self.a.call("RPUSH", "k", "x", "y")
             self.later(self.b).call("SADD", "k", "m")
         with self.assertRaisesRegex(AssertionError, "now has the type set; rename or delete it first"):
             self.restore("k")
+        with self.assertRaisesRegex(AssertionError, "2 conflicts stay open"):
+            self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
         self.a.call("RENAME", "k", "other")
         self.restore("k")
         self.assertEqual(self.a.call("LRANGE", "k", 0, -1), [b"x", b"y"])

@@ -473,7 +473,8 @@ void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
   explain->add_option("KEY", raw->arguments.key)->required();
   add_field(explain, "Show only the writes of this field or member");
   CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);
-  add_field(resolve, "Resolve only the conflicts of this field of a map")->excludes("--prefix");
+  add_field(resolve, "Resolve only the conflicts of this element, such as tea, or '#0' in a list")
+      ->excludes("--prefix");
   resolve->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
   AddRequestIdOption(resolve, raw);
   AddReplicasOption(resolve, raw);

@@ -2,6 +2,9 @@
 
 #include <CLI/CLI.hpp>
 
+#include "absl/strings/str_cat.h"
+#include "services/common/text.h"
+
 namespace lamppost::cli {
 
 CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
@@ -48,6 +51,12 @@ absl::Status CheckConflictArguments(const ConflictArguments& arguments) {
   if (!arguments.prefix && arguments.key.empty())
     return absl::InvalidArgumentError("conflicts resolve needs a KEY or --prefix");
   const bool keeps_a_side = arguments.keep == "winner" || arguments.keep == "loser";
+  const std::string meant = keeps_a_side ? "" : NearestName(arguments.keep, {"winner", "loser"});
+  if (!meant.empty()) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--keep ", arguments.keep, " would write that word as the value (did you mean ", meant,
+                     "?); to write it, use put, and then --keep winner"));
+  }
   if (arguments.prefix && (!keeps_a_side || !arguments.loser.empty()))
     return absl::InvalidArgumentError("--prefix needs --keep winner or --keep loser, and takes no --loser");
   return absl::OkStatus();

@@ -48,6 +48,12 @@ int WithRedis(Context* context,
   const absl::StatusOr<std::shared_ptr<SSL_CTX>> tls =
       is_tls ? MakeRedisTls(files) : std::shared_ptr<SSL_CTX>();
   if (!tls.ok()) return context->ReportUsage(tls.status().message());
+  InterruptNotice notice;
+  if (!context->arguments().redis.is_dry_run) {
+    notice.Arm(
+        "\nlamppost: interrupted, so the copy is incomplete, possibly within a key; run the command again\n",
+        kExitFailed);
+  }
   const std::optional<int64_t> remaining_ms = context->RemainingMs();
   RedisConnection redis(
       *url, *tls, remaining_ms ? absl::Now() + absl::Milliseconds(*remaining_ms) : absl::InfiniteFuture());

@@ -36,6 +36,7 @@ constexpr size_t kVisitedElementsMax = 10'000;
 constexpr size_t kRedisOverheadBytesMax = size_t{16} << 10;
 // The expiry, the value, and the expiry again.
 constexpr size_t kCommandsPerFetch = 3;
+constexpr int kAttemptsForAKeyMax = 3;
 
 std::string AnswerText(const RedisReply& error) {
   return absl::StrCat("Redis has answered: ", error.text);
@@ -92,6 +93,19 @@ std::optional<std::string> NextStreamId(absl::string_view id) {
 bool IsSameExpiry(int64_t first_ms, int64_t second_ms, bool is_absolute, absl::Duration elapsed) {
   if (is_absolute || first_ms < 0 || second_ms < 0) return first_ms == second_ms;
   return second_ms <= first_ms && first_ms - second_ms <= absl::ToInt64Milliseconds(elapsed) + 1;
+}
+
+size_t HashOf(const RedisReply& element) {
+  return std::hash<std::string>()(element.text);
+}
+
+// Whether the earlier parts of a key can expire at the nodes although the key lives on. A later part extends
+// their expiry if it arrives in time, but cannot remove it.
+bool OutlivesEarlierParts(absl::Time expiry, absl::Time earlier_expiry) {
+  constexpr absl::Duration kImprecision = absl::Seconds(1);  // Of an expiry that comes from PTTL.
+  constexpr absl::Duration kTimeToArrive = absl::Minutes(1);
+  if (earlier_expiry == absl::InfiniteFuture() || expiry <= earlier_expiry + kImprecision) return false;
+  return expiry == absl::InfiniteFuture() || earlier_expiry < absl::Now() + kTimeToArrive;
 }
 
 }  // namespace
@@ -256,9 +270,12 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   if (is_list && absl::SimpleAtoi(*key.position, &offset)) read.push_back(absl::StrCat(offset + count - 1));
   if (is_stream) read.push_back("+");
   if (!is_list) read.insert(read.end(), {"COUNT", absl::StrCat(count)});
-  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({ExpiryCommand(key), read});
+  std::vector<RedisCommand> commands = {ExpiryCommand(key)};
+  if (offset > 0) commands.push_back({"LINDEX", key.name, absl::StrCat(offset - 1)});
+  commands.push_back(std::move(read));
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
   if (!replies.ok()) return replies.status();
-  const RedisReply& reply = (*replies)[1];
+  const RedisReply& reply = replies->back();
   const bool has_cursor = !is_list && !is_stream && reply.elements.size() == 2;
   std::optional<RedisEntry> entry = EntryOf(key, (*replies)[0], has_cursor ? reply.elements[1] : reply);
   std::vector<RedisEntry> entries;
@@ -271,6 +288,22 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
     if (entry) entries.push_back(*std::move(entry));
     keys_.pop_front();
     return entries;
+  }
+  const absl::Time expiry = ExpiryOf((*replies)[0]);
+  const bool has_shifted =
+      key.previous && offset > 0 && HashOf((*replies)[1]) != key.previous->last_element_hash;
+  if (has_shifted || (key.previous && OutlivesEarlierParts(expiry, key.previous->expiry))) {
+    if (++key.attempts <= kAttemptsForAKeyMax) {
+      key.position = "0";
+      key.previous.reset();
+      return entries;
+    }
+    if (key.attempts == kAttemptsForAKeyMax + 1) {
+      entry->differences.push_back(
+          "kept changing while it was read, so elements may be missing or repeated; stop the application, "
+          "and "
+          "import again");
+    }
   }
   kv::v1::Elements& elements = *entry->operation.mutable_load()->mutable_elements();
   const bool is_full = reply.elements.size() == count;
@@ -285,9 +318,15 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   // A part can be empty. The last one is needed nevertheless, because it counts the key.
   if (elements.elements().empty() && !is_stream) entry->operation.Clear();
   key.has_parts |= entry->operation.has_load();
+  if (entry->operation.has_load()) key.previous = {expiry, is_list ? HashOf(reply.elements.back()) : 0};
   if (key.has_parts) entries.push_back(*std::move(entry));
   if (!key.position) keys_.pop_front();
   return entries;
+}
+
+absl::Time RedisReader::ExpiryOf(const RedisReply& ttl) const {
+  if (ttl.integer < 0) return absl::InfiniteFuture();
+  return (is_absolute_ ? absl::UnixEpoch() : redis_->last_sent()) + absl::Milliseconds(ttl.integer);
 }
 
 absl::Status RedisReader::FinishStream(const std::string& name, RedisEntry* entry) {
@@ -362,8 +401,7 @@ std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply&
     operation->set_key(entry.key);
     if (ttl.integer < 0) return operation;
     // An absolute time, so that a slow node or a retry does not extend the life of the key.
-    const absl::Time expiry =
-        (is_absolute_ ? absl::UnixEpoch() : redis_->last_sent()) + absl::Milliseconds(ttl.integer);
+    const absl::Time expiry = ExpiryOf(ttl);
     if (expiry >= kExpiryMax + absl::Seconds(1) && !key.has_parts)
       entry.differences.push_back("expires at the end of the year 9999 instead of later");
     client::SetExpiresAt(std::min(expiry, kExpiryMax), operation->mutable_expires_at());
@@ -373,7 +411,7 @@ std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply&
     *set_key_and_expiry(entry.operation.mutable_put())->mutable_value() = TextOrData(value.text);
   } else {
     kv::v1::LoadOperation* const load = set_key_and_expiry(entry.operation.mutable_load());
-    load->set_replace(!key.has_parts);
+    load->set_replace(!key.previous);
     load->mutable_elements()->set_type(std::string(FindRedisType(key.type)->collection));
     AddElementsOfReply(key.type, value, load->mutable_elements());
   }

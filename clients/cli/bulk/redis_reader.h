@@ -3,7 +3,7 @@
 //
 // Redis may be written meanwhile. As with SCAN, every key that exists throughout is returned, and a key may
 // be returned twice. Each value comes with its own expiry. Streams and large collections come in parts, which
-// may show different moments.
+// may show different moments. If the parts do not fit together, the key begins again, or gets a difference.
 //
 // Redis may be at its maxmemory. It then rejects MULTI, or evicts keys to make room for buffered replies. So
 // the reader uses no transactions, and measures values first. It fetches a few KiB at a time, a larger value
@@ -21,6 +21,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "clients/cli/bulk/bulk_commands.h"
 #include "clients/cli/bulk/redis_connection.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
@@ -48,6 +49,11 @@ class RedisReader {
   absl::StatusOr<std::vector<RedisEntry>> Next();
 
  private:
+  // What the next part of a key has to fit.
+  struct Part {
+    absl::Time expiry;
+    size_t last_element_hash = 0;  // Of a list.
+  };
   // A key that has been scanned, but not fetched completely.
   struct Key {
     std::string name;
@@ -57,7 +63,9 @@ class RedisReader {
     std::string problem = {};
     // Set if the key comes in parts: the cursor, offset or id at which the next part begins.
     std::optional<std::string> position = {};
-    bool has_parts = false;  // A part has been returned.
+    bool has_parts = false;             // A part has been returned.
+    int attempts = 1;                   // To read all parts.
+    std::optional<Part> previous = {};  // The latest part of the present attempt.
   };
 
   absl::StatusOr<std::vector<RedisEntry>> FetchNext();
@@ -69,6 +77,7 @@ class RedisReader {
   absl::StatusOr<std::vector<RedisEntry>> Fetch(const std::vector<Key>& keys);
   // Fetches the next part of the first key.
   absl::StatusOr<std::vector<RedisEntry>> FetchPart();
+  absl::Time ExpiryOf(const RedisReply& ttl) const;
   // Completes the last part of a stream with its counters and its differences.
   absl::Status FinishStream(const std::string& name, RedisEntry* entry);
   // Adds a difference to each hash that has fields with an expiry of their own.

@@ -92,7 +92,8 @@ void ReportGeoSets(const RedisInfo& info, CopyReport* report) {
   const std::map<std::string, int64_t> calls = CommandCalls(info);
   if (calls.empty()) return report->NotChecked("geo sets", "Redis does not show INFO commandstats");
   if (std::ranges::any_of(calls, [](const auto& each) { return absl::StartsWith(each.first, "geo"); }))
-    report->Differs("geo sets", "are copied as sorted sets: a node has no geo commands");
+    report->Differs("geo sets",
+                    "are copied as sorted sets, if there still are any: a node has no geo commands");
 }
 
 std::optional<std::set<std::string>> CommandsOfNodes() {

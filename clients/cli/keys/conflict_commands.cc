@@ -132,7 +132,10 @@ int Resolve(Context* context) {
   do {
     call.timeout_ms = context->RemainingMs();
     auto result = client->ResolveConflict(*request, call);
-    if (last && ErrorReason(result.status) == reasons::kConflictUnknown) break;  // No conflict is left.
+    if (last && ErrorReason(result.status) == reasons::kConflictUnknown) {
+      if (last->response.has_more()) *context->io().err << "lamppost: " << result.status.message() << "\n";
+      break;
+    }
     if (!result.ok()) {
       Failure failure = FailureOf(result);
       failure.details["resolved"] = resolved;
@@ -194,6 +197,7 @@ std::string StreamEntryText(absl::string_view entry) {
 std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
   if (version.replaces_expired()) return "(expired)";
   if (version.deleted() && conflict.decided_by() == kv::v1::CONFLICT_RULE_EXPIRY) return "(expired)";
+  if (version.deleted() && conflict.decided_by() == kv::v1::CONFLICT_RULE_TYPE) return "(other type)";
   if (version.deleted()) return "(deleted)";
   if (conflict.type() == "set") return Printable(conflict.field());
   const std::string value =

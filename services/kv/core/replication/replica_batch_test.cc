@@ -47,7 +47,8 @@ TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
   request.resolution_request = {"", std::nullopt, Resolution::kLoserKept, std::nullopt, /*is_prefix=*/true};
   cluster_.Run(0, [&](Replica* replica) { replica->Propose(request); });
   ASSERT_TRUE(recorder_.last_reply.ok());
-  EXPECT_EQ(recorder_.last_reply->resolved, 3u);
+  EXPECT_EQ(recorder_.last_reply->resolved, 2u);
+  EXPECT_EQ(cluster_.replica(0).ledger().open(), 1u);
   EXPECT_EQ(value_of("plain"), "loser");
   EXPECT_EQ(value_of("changed"), "newer");
   EXPECT_EQ(value_of("expired"), "winner");

@@ -1,6 +1,7 @@
 #include "services/kv/core/replication/resolution.h"
 
 #include <algorithm>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -35,13 +36,14 @@ bool CountFromSameBase(const Version& a, const Version& b) {
 
 // Whether the request has to choose between two adjacent entries.
 //
-// | the request keeps | two entries of one key exclude each other                                |
-// | the winner        | never                                                                    |
-// | the loser         | unless both concern elements, or both are counters with the same base    |
-// | another value     | unless they concern the same element, or both the whole key              |
-bool ExcludeEachOther(Resolution keep, const Conflict& a, const Conflict& b) {
-  if (a.key != b.key || keep == Resolution::kWinnerKept) return false;
-  if (keep == Resolution::kOtherValue) return !IsSamePlace(a, b);
+// | the request                       | two entries of one key exclude each other                     |
+// | names an element, or a new value  | unless they concern the same element, or both the whole key   |
+// | keeps the winner                  | never                                                         |
+// | keeps the loser                   | unless both concern elements, or are counters of one base     |
+bool ExcludeEachOther(const ResolutionRequest& request, const Conflict& a, const Conflict& b) {
+  if (a.key != b.key) return false;
+  if (request.field || request.keep == Resolution::kOtherValue) return !IsSamePlace(a, b);
+  if (request.keep == Resolution::kWinnerKept) return false;
   return a.field ? !b.field : b.field || !CountFromSameBase(a.loser, b.loser);
 }
 
@@ -50,40 +52,6 @@ bool Selects(const ResolutionRequest& request, const Conflict& conflict) {
       request.is_prefix ? absl::StartsWith(conflict.key, request.key) : conflict.key == request.key;
   return has_key && conflict.resolution == Resolution::kOpen &&
          (!request.field || (conflict.field && LabelOf(conflict) == *request.field));
-}
-
-// Returns the open entries that the request selects, up to the limit of one event.
-absl::StatusOr<std::vector<Conflict>> FindOpen(const ResolutionRequest& request, const Ledger& ledger,
-                                               Table* table, uint64_t now_unix_ms, bool* has_more) {
-  const std::string start = request.loser ? ConflictKeyStart(*request.loser) : "";
-  std::vector<Conflict> open;
-  size_t bytes = 0;
-  const auto add = [&](const std::string& stored_key) -> absl::Status {
-    if (!absl::StartsWith(stored_key, start)) return absl::OkStatus();
-    const absl::StatusOr<const Version*> record = table->Find(stored_key);
-    if (!record.ok() || *record == nullptr || !(*record)->IsVisible(now_unix_ms)) return record.status();
-    absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **record);
-    if (!conflict.ok() || !Selects(request, *conflict)) return conflict.status();
-    if (!open.empty() && ExcludeEachOther(request.keep, open.back(), *conflict)) {
-      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
-                       absl::StrCat("key ", conflict->key,
-                                    " has more than one open conflict: specify the loser or the field"));
-    }
-    bytes += (*record)->value->bytes.size();
-    *has_more = !open.empty() && (open.size() == kResolvedMax || bytes > kResolvedBytesMax);
-    // The losers of one place stay together, unless they fill the whole event.
-    if (*has_more && !IsSamePlace(open.front(), *conflict))
-      std::erase_if(open, [&](const Conflict& other) { return IsSamePlace(other, *conflict); });
-    if (!*has_more) open.push_back(*std::move(conflict));
-    return absl::OkStatus();
-  };
-  absl::Status status;
-  ledger.VisitOpen(request.key, request.is_prefix, [&](const std::string& stored_key) {
-    status = add(stored_key);
-    return status.ok() && !*has_more;
-  });
-  if (!status.ok()) return status;
-  return open;
 }
 
 // Returns the value that the unexpired losers of one place have together, with the expiry of the latest one.
@@ -155,22 +123,110 @@ void WriteOtherValue(const Conflict& conflict, const std::optional<Value>& value
   WriteValue(conflict, value, /*expires_unix_ms=*/0, transaction);
 }
 
-// An expired loser has nothing to give back. A request for many keys also spares the values that have changed
-// since their conflict, because the ledger does not show the client these values.
-void RestoreLosers(absl::Span<Conflict> conflicts, bool is_prefix, Table* table, Transaction* transaction) {
-  while (!conflicts.empty()) {
-    const auto is_other = [&](const Conflict& other) { return !IsSamePlace(other, conflicts.front()); };
-    const absl::Span<Conflict> place =
-        conflicts.first(std::ranges::find_if(conflicts, is_other) - conflicts.begin());
-    conflicts.remove_prefix(place.size());
-    const std::optional<Version> loser = MergeLosers(place, transaction->now_unix_ms());
-    const auto has_winner = [&](const Conflict& conflict) { return HasWinner(conflict, table, transaction); };
-    if (loser && (!is_prefix || std::ranges::any_of(place, has_winner))) {
-      WriteValue(place.front(), loser->value, loser->expires_unix_ms, transaction);
-    } else {
-      for (Conflict& conflict : place) conflict.resolution = Resolution::kWinnerKept;
-    }
+// Collects the open entries that a request selects, up to the limit of one event, and writes their values.
+class Resolver {
+ public:
+  // All pointers must outlive this object.
+  Resolver(const ResolutionRequest* request, Table* table, uint64_t now_unix_ms)
+      : request_(*request),
+        start_(request->loser ? ConflictKeyStart(*request->loser) : ""),
+        table_(table),
+        transaction_(table->store(), table, now_unix_ms) {}
+
+  // Takes the entries in the order of Ledger::VisitOpen. Returns whether it needs further ones.
+  bool Visit(const std::string& stored_key) {
+    if (absl::StartsWith(stored_key, start_)) transaction_.Fail(Read(stored_key));
+    return transaction_.status().ok() && !is_full_;
   }
+  // Returns the writes of the values, or the first error.
+  absl::StatusOr<std::vector<Operation>> Finish() {
+    ResolvePlace();
+    return transaction_.TakeOperations(SIZE_MAX);
+  }
+
+  const std::vector<Conflict>& resolved() const { return resolved_; }
+  size_t spared() const { return spared_; }
+  bool is_full() const { return is_full_; }
+
+ private:
+  absl::Status Read(const std::string& stored_key) {
+    const absl::StatusOr<const Version*> record = table_->Find(stored_key);
+    if (!record.ok() || *record == nullptr || !(*record)->IsVisible(transaction_.now_unix_ms()))
+      return record.status();
+    absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **record);
+    if (!conflict.ok() || !Selects(request_, *conflict)) return conflict.status();
+    if (!place_.empty() && ExcludeEachOther(request_, place_.back(), *conflict)) {
+      return MakeError(
+          absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
+          absl::StrCat("key ", conflict->key, " has more than one open conflict: specify the loser",
+                       request_.field ? "" : " or the field"));
+    }
+    const size_t bytes = (*record)->value->bytes.size();
+    if (!place_.empty() && !IsSamePlace(place_.back(), *conflict)) ResolvePlace();
+    const size_t count = resolved_.size() + place_.size();
+    is_full_ =
+        count > 0 && (count == kResolvedMax || resolved_bytes_ + place_bytes_ + bytes > kResolvedBytesMax);
+    // The losers of one place stay together, unless they fill the whole event.
+    if (is_full_ && !resolved_.empty()) place_.clear();
+    if (is_full_) return absl::OkStatus();
+    place_.push_back(*std::move(conflict));
+    place_bytes_ += bytes;
+    return absl::OkStatus();
+  }
+
+  // A client that has not named a value has not seen its present state either. So it replaces only the
+  // winner. A request for one key fails if that key has another type.
+  bool MayReplace(const std::vector<Conflict>& place) {
+    const Conflict& first = place.front();
+    const bool is_named = !first.field || request_.field || request_.loser;
+    if (!request_.is_prefix && (is_named || transaction_.KindOf(first.key) != first.kind)) return true;
+    return std::ranges::any_of(place,
+                               [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
+  }
+
+  // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
+  void ResolvePlace() {
+    std::vector<Conflict> place = std::exchange(place_, {});
+    const size_t bytes = std::exchange(place_bytes_, 0);
+    if (place.empty()) return;
+    Resolution resolution = request_.keep;
+    if (resolution == Resolution::kOtherValue) WriteOtherValue(place.front(), request_.value, &transaction_);
+    if (resolution == Resolution::kLoserKept) {
+      const std::optional<Version> loser = MergeLosers(place, transaction_.now_unix_ms());
+      if (loser && !MayReplace(place)) {
+        spared_ += place.size();
+        return;
+      }
+      if (loser) WriteValue(place.front(), loser->value, loser->expires_unix_ms, &transaction_);
+      if (!loser) resolution = Resolution::kWinnerKept;
+    }
+    for (Conflict& conflict : place) resolved_.emplace_back(std::move(conflict)).resolution = resolution;
+    resolved_bytes_ += bytes;
+  }
+
+  const ResolutionRequest& request_;
+  const std::string start_;  // Of the stored keys.
+  Table* const table_;
+  Transaction transaction_;
+  std::vector<Conflict> place_;  // The latest entries, which concern one key or element.
+  size_t place_bytes_ = 0;
+  std::vector<Conflict> resolved_;
+  size_t resolved_bytes_ = 0;
+  size_t spared_ = 0;  // Entries that stay open.
+  bool is_full_ = false;
+};
+
+absl::Status NothingToResolve(const ResolutionRequest& request, size_t spared) {
+  const std::string scope = absl::StrCat(request.is_prefix ? "with the prefix " : "of key ",
+                                         Printable(request.key.substr(0, kKeyBytesMax)));
+  return MakeError(
+      absl::StatusCode::kNotFound, reasons::kConflictUnknown,
+      spared == 0
+          ? absl::StrCat("the ledger has no open conflict ", scope, request.field ? " for this element" : "",
+                         request.loser ? " with this loser" : "")
+          : absl::StrCat(spared, spared == 1 ? " conflict stays" : " conflicts stay",
+                         " open, because the value or its type has changed since; to replace it all the "
+                         "same, name the key and the field or loser"));
 }
 
 }  // namespace
@@ -178,35 +234,21 @@ void RestoreLosers(absl::Span<Conflict> conflicts, bool is_prefix, Table* table,
 absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request, const Ledger& ledger, Table* table,
                                                  const VersionVector& version_vector, uint64_t now_unix_ms) {
   const ResolutionRequest& resolution = *request.resolution_request;
-  PlannedResolution plan;
-  absl::StatusOr<std::vector<Conflict>> open =
-      FindOpen(resolution, ledger, table, now_unix_ms, &plan.has_more);
-  if (!open.ok()) return open.status();
-  std::vector<Conflict>& conflicts = *open;
-  if (conflicts.empty() && !request.session.IsCoveredBy(version_vector)) {
+  Resolver resolver(&resolution, table, now_unix_ms);
+  ledger.VisitOpen(resolution.key, resolution.is_prefix, std::bind_front(&Resolver::Visit, &resolver));
+  absl::StatusOr<std::vector<Operation>> operations = resolver.Finish();
+  if (!operations.ok()) return operations.status();
+  if (resolver.resolved().empty() && !request.session.IsCoveredBy(version_vector)) {
     return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kSessionAhead,
                               "this node is behind the session, so the conflict may still arrive", 100);
   }
-  if (conflicts.empty()) {
-    return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
-                     absl::StrCat("the ledger has no open conflict ",
-                                  resolution.is_prefix ? "with the prefix " : "of key ",
-                                  Printable(resolution.key.substr(0, kKeyBytesMax)),
-                                  resolution.loser ? " with this loser" : ""));
-  }
-  plan.conflicts = conflicts.size();
-  for (Conflict& conflict : conflicts) conflict.resolution = resolution.keep;
-  // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
-  Transaction transaction(table->store(), table, now_unix_ms);
-  if (resolution.keep == Resolution::kOtherValue)
-    WriteOtherValue(conflicts.front(), resolution.value, &transaction);
-  if (resolution.keep == Resolution::kLoserKept)
-    RestoreLosers(absl::MakeSpan(conflicts), resolution.is_prefix, table, &transaction);
-  absl::StatusOr<std::vector<Operation>> operations = transaction.TakeOperations(SIZE_MAX);
-  if (!operations.ok()) return operations.status();
+  if (resolver.resolved().empty()) return NothingToResolve(resolution, resolver.spared());
+  PlannedResolution plan;
+  plan.conflicts = resolver.resolved().size();
+  plan.has_more = resolver.is_full() || resolver.spared() > 0;
   plan.proposal.operations = *std::move(operations);
   plan.proposal.session = request.session;
-  for (const Conflict& conflict : conflicts) {
+  for (const Conflict& conflict : resolver.resolved()) {
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));
     plan.proposal.operations.push_back(ledger.EntryOf(conflict));

@@ -18,19 +18,20 @@ namespace lamppost::kv {
 struct PlannedResolution {
   Proposal proposal;
   size_t conflicts = 0;
-  bool has_more = false;  // More conflicts are open than one event can resolve.
+  bool has_more = false;  // Further selected conflicts are open.
 };
 
 // Plans the write for a request with a ResolutionRequest. Its causal context includes both versions of each
 // conflict, even if they have not arrived here.
 //
 // A restored element returns under its old name, so a list or stream has it at its old position. Several
-// losers of one element, or of one counter, are merged first.
+// losers of one element, or of one counter, are merged first. A request for a prefix, or for all elements of
+// a key, leaves the conflicts open whose values have changed since.
 //
-// NOT_FOUND (CONFLICT_UNKNOWN): there is no such open entry. UNAVAILABLE (SESSION_AHEAD): this node is behind
-// the client's session, so the entry may still arrive. FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key has
-// losers that exclude each other, and the request does not select one. FAILED_PRECONDITION (WRONG_TYPE): a
-// request for one key writes an element, but the key now has another type.
+// NOT_FOUND (CONFLICT_UNKNOWN): no such open entry can be resolved. UNAVAILABLE (SESSION_AHEAD): this node is
+// behind the client's session, so the entry may still arrive. FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key
+// has losers that exclude each other, and the request does not select one. FAILED_PRECONDITION (WRONG_TYPE):
+// a request for one key writes an element, but the key now has another type.
 absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request, const Ledger& ledger, Table* table,
                                                  const VersionVector& version_vector, uint64_t now_unix_ms);
 

@@ -26,6 +26,7 @@ constexpr uint8_t kHasStream = 0x08;
 constexpr uint8_t kAmendmentFlags = 0x0f;
 // The optional last byte.
 constexpr uint8_t kIsTake = 0x01;
+constexpr uint8_t kHasOlderElements = 0x02;
 
 void PutTimestamps(const std::set<Timestamp>& timestamps, std::string* out) {
   PutVarint(timestamps.size(), out);
@@ -117,6 +118,12 @@ struct Sibling {
     return created == original.created || (version.Knew(created) && original.cutoff.IsLive(created));
   }
   bool IsEmptied() const { return version.IsHeader() && original.size == 0 && kind != Value::Kind::kStream; }
+  // Whether it has removed all elements of the other collection, and has created its own after this time.
+  bool HasRefilledAfter(const Timestamp& time, const Sibling& other) const {
+    return version.IsHeader() && other.version.IsHeader() && !original.has_older_elements &&
+           !MissesAny(other.original.additions) &&
+           std::max(time, *other.original.additions.rbegin()) < original.created;
+  }
   // Ends the value, and for a collection all elements that the version knew.
   void Close() {
     if (version.IsHeader()) state.cutoff.Close(RaisedBy(version, {}));
@@ -239,8 +246,8 @@ void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined
   const Cutoff& cutoff = joined->cutoff;
   for (const auto& [change, expires_unix_ms] : state.expiries) {
     const bool is_replaced = !other.state.expiries.contains(change) && !other.Misses(change);
-    if (cutoff.base <= change && !is_replaced && !side.IsEmptied())
-      joined->expiries.emplace(change, expires_unix_ms);
+    const bool has_ended = change < cutoff.base || side.IsEmptied() || other.HasRefilledAfter(change, side);
+    if (!is_replaced && !has_ended) joined->expiries.emplace(change, expires_unix_ms);
   }
   for (const Timestamp& write : state.renewals) {
     if (joined->base_has_value && (other.state.renewals.contains(write) || other.Misses(write)))
@@ -256,6 +263,8 @@ void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined
   }
   if (cutoff.IsLive(state.created) && (joined->created.counter == 0 || state.created < joined->created))
     joined->created = state.created;
+  joined->has_older_elements |=
+      side.version.IsHeader() && (state.has_older_elements || !cutoff.IsLive(state.created));
   joined->size = std::max(joined->size, state.size);
   StreamState& stream = joined->stream;
   stream = {std::max(stream.last_id, state.stream.last_id),
@@ -298,7 +307,8 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
   const bool has_base = side.base() == joined.cutoff.base;
   const bool loses_expiry = MissesExpiryOf(side.version, other.version);
   if (side.version.IsHeader()) {
-    const bool has_ended = !joined.cutoff.IsLive(state.created) || value != side.version.value;
+    const bool has_ended = !joined.cutoff.IsLive(state.created) || value != side.version.value ||
+                           (state.has_older_elements && joined.cutoff != state.cutoff);
     return state.size > 0 && has_ended && (other.MissesAny(state.additions) || loses_expiry);
   }
   const bool keeps_string = value && !IsCollection(value->kind) && has_base && joined.base_has_value;
@@ -352,7 +362,9 @@ std::string EncodeAmendments(const Amendments& amendments) {
     absl::StrAppend(&out, StreamEntryName(stream.last_id), StreamEntryName(stream.max_deleted_id));
     PutVarint(stream.entries_added, &out);
   }
-  if (amendments.is_take) out.push_back(kIsTake);
+  const uint8_t marks =
+      (amendments.is_take ? kIsTake : 0) | (amendments.has_older_elements ? kHasOlderElements : 0);
+  if (marks != 0 && (flags & kHasCollection)) out.push_back(static_cast<char>(marks));
   return out;
 }
 
@@ -381,8 +393,12 @@ std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t cou
     amendments->stream = {StreamIdOf(decoder.Take(kIdBytes)), StreamIdOf(decoder.Take(kIdBytes)),
                           decoder.Varint()};
   }
-  amendments->is_take = (flags & kHasCollection) && !decoder.rest().empty();
-  if (amendments->is_take) decoder.Require(decoder.Byte() == kIsTake);
+  if ((flags & kHasCollection) && !decoder.rest().empty()) {
+    const uint8_t marks = decoder.Byte();
+    decoder.Require(marks != 0 && marks <= (kIsTake | kHasOlderElements));
+    amendments->is_take = (marks & kIsTake) != 0;
+    amendments->has_older_elements = (marks & kHasOlderElements) != 0;
+  }
   if (!decoder.IsValid()) amendments.reset();
   return amendments;
 }
@@ -476,6 +492,7 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Am
     if (is_removal ? current->IsHeader() : current->value && !is_refill)
       amendments.cutoff.Close(RaisedBy(*current, key.version_vector), key.stable_counter);
     Amendments ended = WithoutValue(std::move(amendments.cutoff));
+    ended.has_older_elements = is_refill && may_lack_elements;
     if (is_removal && !current->IsHeader()) ended.created = amendments.created;
     return ended;
   }

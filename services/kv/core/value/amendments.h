@@ -42,8 +42,9 @@ struct Amendments {
 
   // Of a collection. Additions are the writes of elements, other than removals, that no other one knew.
   std::set<Timestamp> additions;
-  uint64_t size = 0;     // As its writer saw it. Only for merges; each node counts for itself.
-  bool is_take = false;  // As in ChangeCollection, for the event of this version only.
+  uint64_t size = 0;                // As its writer saw it. Only for merges; each node counts for itself.
+  bool is_take = false;             // As in ChangeCollection, for the event of this version only.
+  bool has_older_elements = false;  // Live elements may precede `created`.
   StreamState stream;
 
   // Returns the longest of `expiries`; 0: never.

@@ -236,6 +236,7 @@ std::optional<Version> LiveContent(const Version& version, const Cutoff& cutoff)
   if (!content.value) return std::nullopt;
   ElementState state = ElementStateOf(version);
   DropEnded(cutoff, &state);
+  if (!state.value) state.put = {};  // Otherwise it would end that value in a merge with an earlier content.
   content.timestamp = state.put;
   for (const auto& [origin, run] : state.runs)
     content.timestamp = std::max(content.timestamp, {run.last, origin});
