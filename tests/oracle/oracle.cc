@@ -334,12 +334,16 @@ bool Oracle::Trial::IsDamaged(const Case& accused) const {
   return hits(accused.change.place) || hits(accused.write.key);
 }
 
-// A client has put the string that its node showed, and a concurrent write has removed that same value.
+// A client has put the string that its node showed, while concurrent writes have removed that same value and
+// deleted the key.
 bool Oracle::Trial::IsDeletedRenewal(const Case& accused) const {
   const auto has_value = [&](const Content& content) { return content.value == accused.change.value; };
   const Write& write = accused.write;
   if (accused.change.place != write.key || write.expires_unix_ms == 0) return false;
-  return absl::c_any_of(write.shown, has_value) &&
+  const auto is_deletion = [&](const RecordedWrite* other) {
+    return other->clears_key && FindChange(*other, write.key) == nullptr && AreConcurrent(write, *other);
+  };
+  return absl::c_any_of(write.shown, has_value) && absl::c_any_of(WritesOfKey(accused), is_deletion) &&
          absl::c_any_of(FileOf(accused).sightings, [&](const Sighting& sighting) {
            return has_value(*sighting.content) && AreConcurrent(write, *sighting.write) &&
                   sighting.write->clears_key;
