@@ -1,6 +1,8 @@
 #include "clients/cli/run.h"
 
 #include <map>
+#include <string>
+#include <string_view>
 
 #include "clients/cli/arguments/arguments.h"
 #include "clients/cli/bulk/commands.h"
@@ -60,7 +62,7 @@ int RunVerb(Context* context) {
 
 // An error can repeat a misplaced URL of Redis.
 std::string WithoutPasswords(std::string text) {
-  constexpr absl::string_view kSeparator = "://";
+  constexpr std::string_view kSeparator = "://";
   for (size_t start = 0; (start = text.find(kSeparator, start)) != text.npos;) {
     start += kSeparator.size();
     const size_t at = text.rfind('@', text.find_first_of(" \n", start));

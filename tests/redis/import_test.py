@@ -181,6 +181,26 @@ class ImportTest(ServerTest):
         self.assertEqual(json.loads(result.stdout)["keys_written"], KEYS_BEYOND_THE_WINDOW)
         self.assertEqual(self.target.pipeline("SELECT 1", "DBSIZE")[1], KEYS_BEYOND_THE_WINDOW)
 
+    def test_reads_a_key_again_if_its_parts_do_not_fit_together(self):
+        elements = [b"%d" % i for i in range(60_000)]  # More than an import reads before a node has answered.
+        for change, remaining in ("LPOP q 100", elements[100:]), ("PERSIST q", elements):
+            self.source.pipeline("DEL q", ("RPUSH", "q", *elements), "EXPIRE q 3600", "CONFIG RESETSTAT")
+            self.node.freeze()
+            with ThreadPoolExecutor() as pool:
+                try:
+                    result = pool.submit(self.imported, "--attempt-timeout", f"{TIMEOUT_S}s")
+                    wait_for("a first part", lambda: b"cmdstat_lrange:" in self.source.call("INFO", "commandstats"))
+                    self.source.pipeline(change)
+                finally:
+                    self.node.thaw()
+            self.assertEqual(result.result()["keys_written"], 1)
+            self.assertTrue(self.target.call("LRANGE", "q", 0, -1) == remaining, change)
+            self.assertEqual(self.target.call("TTL", "q") < 0, change == "PERSIST q")
+
+    def test_a_usage_error_shows_no_password(self):
+        result = self.run_import("redis://:hunter2@host")
+        self.assertIn("redis://…@host", result.stderr)
+
     def test_outlasts_a_script_and_a_closed_connection(self):
         with self.interrupted_import() as running:
             self.source.pipeline("CONFIG SET lua-time-limit 1", "CLIENT KILL TYPE normal")
