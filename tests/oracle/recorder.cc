@@ -14,6 +14,8 @@
 namespace lamppost::oracle {
 namespace {
 
+constexpr uint64_t kEntryLifetimeMs = uint64_t{30} * 24 * 3600 * 1000;
+
 // The first and the latest increment of each origin in a version.
 using Runs = std::map<Origin, std::pair<uint64_t, uint64_t>>;
 
@@ -52,13 +54,6 @@ bool OutlastsItsLoser(const std::string& stored_key, const kv::Version& record) 
                                      ? kv::ReadConflict(stored_key, record)->loser.expires_unix_ms
                                      : kv::ReadEndedWrites(stored_key, record)->expires_unix_ms;
   return loser_unix_ms != 0 && loser_unix_ms <= record.expires_unix_ms;
-}
-
-// Whether a valid record of the ledger lasts for 30 days. Only an entry says when it was written.
-bool HasFullLifetime(const std::string& stored_key, const kv::Version& record) {
-  constexpr uint64_t kLifetimeMs = uint64_t{30} * 24 * 3600 * 1000;
-  return !kv::IsConflictKey(stored_key) ||
-         kv::ReadConflict(stored_key, record)->found_unix_ms + kLifetimeMs <= record.expires_unix_ms;
 }
 
 void AddPut(const std::string& stored_key, const kv::Value& value, Write* write) {
@@ -160,7 +155,8 @@ void Recorder::OnLedgerWrite(const std::string& stored_key, const kv::Version* b
     if (!record) return;
     if (!version.replaces_expired) return oracle_->NoteDropped(*std::move(record));
     if (OutlastsItsLoser(stored_key, *before)) return oracle_->NoteExpired(*std::move(record));
-    if (HasFullLifetime(stored_key, *before)) oracle_->NoteOutdated(*std::move(record));
+    if (lowest_unix_ms_ + kEntryLifetimeMs <= before->expires_unix_ms)
+      oracle_->NoteOutdated(*std::move(record));
   }
 }
 
@@ -290,6 +286,7 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
                        const kv::VersionVector& received) {
   Node& node = nodes_[index];
   oracle_->NoteClock(unix_ms);
+  lowest_unix_ms_ = std::min(lowest_unix_ms_, unix_ms);
   for (const kv::WriteBatch::Operation& operation : batch.operations()) {
     if (operation.space != kv::Space::kData || operation.value) continue;
     const std::string key(kv::OwnerOf(operation.key));

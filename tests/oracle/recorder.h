@@ -93,6 +93,7 @@ class Recorder {
   std::vector<Node> nodes_;
   AddendsByLast runs_;
   AddendsByLast folds_;
+  uint64_t lowest_unix_ms_ = kv::kUnixMsMax;  // Of all wall clocks.
 };
 
 }  // namespace lamppost::oracle
