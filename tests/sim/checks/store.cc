@@ -106,7 +106,8 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
   const auto is_higher = [&](const Write* other) { return batch.timestamp < other->timestamp; };
   for (const std::string& key : MissingKeys(node, batch)) {
     const std::set<NodeIndex>& split_at = split_at_[{batch.timestamp, key}];
-    const bool was_split = split_at.size() > (batch.gone ? 0 : split_at.count(node)) ||
+    const bool is_out_of_reach = batch.gone || !facts().node(node).HasMember(batch.coordinator);
+    const bool was_split = split_at.size() > (is_out_of_reach ? 0 : split_at.count(node)) ||
                            with_early_tombstone_.contains(batch.timestamp);
     if (!is_covered && (was_split || std::ranges::any_of(facts().changes().at(key), is_higher))) continue;
     Violated(absl::StrCat("node ", NodeId(node), " shows the batch ", ToString(batch.timestamp), " without ",
