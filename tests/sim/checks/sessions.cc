@@ -74,6 +74,12 @@ void ReadsCoverTheirSession::OnCommitted(NodeIndex node, const kv::Output&) {
   Compared();
   const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
   if (floors_.Expand(version_vector).IsCoveredBy(version_vector)) return;
+  // With an old disk, an incarnation can continue past a record that has reached no peer.
+  for (const auto& [key, writes] : facts().changes()) {
+    if (key.starts_with(std::string(kv::kFloorKeyPrefix)) && writes.back()->gone &&
+        version_vector.Covers(writes.back()->timestamp))
+      return;
+  }
   Violated(absl::StrCat("node ", NodeId(node), " covers a floor record, but not the writes that it lists"));
 }
 
