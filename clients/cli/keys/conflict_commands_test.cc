@@ -59,7 +59,7 @@ TEST(ConflictFormatTest, NamesTheFieldInEveryFormat) {
             "x  found 2027-01-15T08:00:00Z, open\n"
             "  lost  25@B.1  a=from\\nB\n"
             "  won   26@A.1  a=0\n"
-            "  a new value of a field replaces concurrent increments of its old value\n");
+            "  a put or delete replaces all earlier elements, and concurrent increments of them\n");
   EXPECT_EQ(FormatConflict(conflict, OutputFormat::kRaw, Colour::kOff), "x\t25@B.1\t26@A.1\topen\ta\n");
 }
 
