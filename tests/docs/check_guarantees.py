@@ -1,4 +1,4 @@
-"""Checks that each cell of the table in docs/guarantees.md names a test, and that CI runs every named test.
+"""Checks that each cell of the last table in docs/guarantees.md names a test, and that CI runs every named test.
 
 A cell names tests with a link to their file. The text of the link is a part of CLASS.CASE, or of a script's name.
 
@@ -54,7 +54,8 @@ def runs(target, path, case):
 
 
 def offences_of(page):
-    rows = [line.strip("|").split("|") for line in page.splitlines() if line.startswith("|")][2:]
+    rows = [line.strip("|").split("|") for line in page.rpartition("\n## ")[2].splitlines()
+            if line.startswith("|")][2:]
     if not rows:
         yield "there is no table"
     for _, *cells in rows:

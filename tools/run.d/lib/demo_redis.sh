@@ -92,5 +92,6 @@ scenario_redis_cut() {
     redis "$node" '"16"' GET visits
     redis "$node" '(nil)' GET session:4f1c
   done
-  tell 'Every increment counts, and the renewal has not undone the logout. A renewal with SET would have: docs/redis.md'
+  tell 'Every increment counts, and the renewal has not undone the logout.'
+  tell 'Neither would a SET of the unchanged session with a new expiry; see docs/merging.md.'
 }

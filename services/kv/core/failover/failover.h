@@ -1,6 +1,6 @@
 // Makes the nodes that reach each other act as one Redis: elects their primary, fences and undoes the writes
 // of a former one, and hands over. With a witness, a node serves without its peer only with a claim
-// (witness.h). docs/failover.md has the promises, and explains the protocol.
+// (witness.h). docs/guarantees.md has the promises, and docs/protocol.md the rules.
 //
 // The thread that drives the replica drives this state machine, too:
 //

@@ -1,4 +1,4 @@
-// Bases and their amendments: the model of docs/merging.md for the version of a client's key.
+// Bases and their amendments: the rules of docs/protocol.md for the version of a client's key.
 //
 // A Put or Delete of a string is a base, and an ordinary version. An increment, a change of the expiry, the
 // header of a collection and the removal of an expired value are versions that also hold the base that they
