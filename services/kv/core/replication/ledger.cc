@@ -225,17 +225,17 @@ void Ledger::OnElementEnding(const std::string& stored_key, const Version& versi
     return;
   }
   const uint64_t oldest_counter = version.amendments.empty() ? version.timestamp.counter : 0;
-  if (table_->HasChangedSystemKeys() || !EndedWritesAfter(OwnerOf(stored_key), oldest_counter).empty())
+  if (table_->HasChangedSystemKeys() || !table_->version_vector().Covers(version.timestamp) ||
+      !EndedWritesAfter(OwnerOf(stored_key), oldest_counter).empty())
     ending_.push_back({stored_key, version, std::nullopt});
 }
 
 // Returns why the element has lost writes, or nothing if a client has removed them or they have expired.
+// Without EndedWrites, they are lost only if an element has arrived before the header of its node:
 //
-// | the ledger has EndedWrites for them | they are lost                                                      |
-// | yes                                 | always                                                             |
-// | no                                  | if they are live here, and their successor has missed an extension |
-//
-// In the second row, the successor has arrived before the header of its node.
+// | that element    | the writes are lost if                                              |
+// | is this one     | a Put or Delete has ended them, and the header did not know them    |
+// | is a successor  | they are live here, and the successor has missed an extension       |
 std::optional<EndedWrites> Ledger::FindEnd(const EndingElement& ending) const {
   const ElementKey element = *ParseElementKey(ending.stored_key);
   const ElementState state = ElementStateOf(ending.version);
@@ -249,16 +249,21 @@ std::optional<EndedWrites> Ledger::FindEnd(const EndingElement& ending) const {
     if (ended.ok() && ended->key == element.key && ended->kind == element.kind && ended->Includes(state))
       return *std::move(ended);
   }
-  if (!ending.successor) return std::nullopt;
   const Version* const header = table_->Find(std::string(element.key)).value_or(nullptr);
-  if (header == nullptr || !header->IsHeader() || header->value->kind != element.kind) return std::nullopt;
+  if (header == nullptr) return std::nullopt;
   const Amendments amendments = AmendmentsOf(*header);
+  const auto is_ended_unseen = [&](const Timestamp& write) {
+    return !table_->version_vector().Covers(write) && !header->Knew(write) && write < amendments.cutoff.base;
+  };
+  EndedWrites ended;
+  ended.winner = amendments.cutoff.base;
+  if (absl::c_any_of(writes, is_ended_unseen)) return ended;
+  if (!ending.successor || !header->IsHeader() || header->value->kind != element.kind) return std::nullopt;
   const auto is_missed = [&](const auto& change) { return !ending.successor->Knew(change.first); };
   const auto is_live = [&](const Timestamp& write) { return amendments.cutoff.IsLive(write); };
   if (absl::c_none_of(amendments.expiries, is_missed) ||
       absl::c_none_of(DroppedWrites(ending.version, *ending.successor), is_live))
     return std::nullopt;
-  EndedWrites ended;
   ended.before = amendments.cutoff;
   ended.expires_unix_ms = header->expires_unix_ms;
   ended.winner = ending.successor->timestamp;

@@ -1,9 +1,11 @@
 // The entries of lost elements, when clients write before the sweep has recorded them.
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/conflict.h"
@@ -58,6 +60,28 @@ TEST_F(LostElementsTest, KeepsAnEndedFieldThatAClientOverwritesBeforeTheSweep) {
   });
   Settle();
   EXPECT_EQ(LedgerAt(kA), Entries{"tea=1"});
+  EXPECT_EQ(LedgerAt(kB), Entries{"tea=1"});
+}
+
+// B's next write knows A's field, so A sees no conflict in it either.
+TEST_F(LostElementsTest, KeepsAFieldThatLosesBeforeItsHeaderArrives) {
+  Write(kA, PutField("tea", "1"));
+  cluster_.Advance(100);
+  cluster_.RunUntilIdle(kA);
+  for (int i = 0; i < 20; ++i) Write(kB, action::Delete());
+  Write(kB, PutField("tea", "2"));
+  // Turns A's push into the first chunk of a catch-up that has no header yet.
+  for (testing::Packet& packet : cluster_.wire()) {
+    if (packet.to != kB || packet.IsAnswer()) continue;
+    SyncMessage& message = std::get<SyncMessage>(packet.body);
+    std::vector<KeyedVersion> entries = EntriesOf(message);
+    if (std::erase_if(entries, [](const KeyedVersion& entry) { return entry.version.IsHeader(); }) == 0)
+      continue;
+    message.entries = std::make_shared<std::vector<KeyedVersion>>(std::move(entries));
+    message.last = false;
+    message.progress = 1;
+  }
+  cluster_.Run(kB, [&](Replica* replica) { Receive(kB, replica); });
   EXPECT_EQ(LedgerAt(kB), Entries{"tea=1"});
 }
 

@@ -176,6 +176,7 @@ class Table {
   // Call it for each stored tombstone of a system key before using the table.
   void CountStoredSystemTombstone() { ++system_tombstones_; }
 
+  const VersionVector& version_vector() const { return state_->version_vector; }
   const StoreReader* store() const { return store_; }
   Collections* collections() { return &collections_; }
   const Collections& collections() const { return collections_; }
