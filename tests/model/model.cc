@@ -145,6 +145,7 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
     const bool is_refill = !has_expired && command.verb == Verb::kChangeFields && kind_ == command.map.kind;
     EndValue(/*ends_elements=*/kind_ && !is_refill);
     if (!is_refill) closed_counter_ = std::max(closed_counter_, event.stable_counter);
+    has_older_elements_ = is_refill && event.may_lack_elements;
     created_ = edit->timestamp;
   }
   const uint64_t expires_unix_ms = Content().expires_unix_ms;

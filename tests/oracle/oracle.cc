@@ -334,8 +334,8 @@ bool Oracle::Trial::IsDamaged(const Case& accused) const {
   return hits(accused.change.place) || hits(accused.write.key);
 }
 
-// A client has put the string that its node showed, while concurrent writes have removed that same value and
-// deleted the key.
+// A client has put the string that its node showed, while concurrent writes have deleted the key, and removed
+// that same value. The value may already have expired at the node that removed it.
 bool Oracle::Trial::IsDeletedRenewal(const Case& accused) const {
   const auto has_value = [&](const Content& content) { return content.value == accused.change.value; };
   const Write& write = accused.write;
@@ -343,11 +343,14 @@ bool Oracle::Trial::IsDeletedRenewal(const Case& accused) const {
   const auto is_deletion = [&](const RecordedWrite* other) {
     return other->clears_key && FindChange(*other, write.key) == nullptr && AreConcurrent(write, *other);
   };
+  const auto removes_value = [&](const RecordedWrite* other) {
+    return other->clears_key && AreConcurrent(write, *other) &&
+           absl::c_any_of(FileOf(accused).puts, [&](const Case& put) {
+             return put.change.value == accused.change.value && Knew(*other, put.write);
+           });
+  };
   return absl::c_any_of(write.shown, has_value) && absl::c_any_of(WritesOfKey(accused), is_deletion) &&
-         absl::c_any_of(FileOf(accused).sightings, [&](const Sighting& sighting) {
-           return has_value(*sighting.content) && AreConcurrent(write, *sighting.write) &&
-                  sighting.write->clears_key;
-         });
+         absl::c_any_of(WritesOfKey(accused), removes_value);
 }
 
 // A concurrent write has put the same value, which was then removed or has expired.

@@ -659,6 +659,7 @@ model::Header Facts::HeaderAfter(const Merge& merge, const std::vector<Merge>& g
   if (command.verb == model::Verb::kChangeFields && absl::c_none_of(group, is_element))
     command.verb = model::Verb::kExpire;
   event.was_empty = before->header.CollectionKind() && written.created == write.timestamp;
+  event.may_lack_elements = event.was_empty && written.has_older_elements;
   event.is_empty = command.verb == model::Verb::kChangeFields && written.size == 0 &&
                    command.map.kind != kv::Value::Kind::kStream;
   const model::Header after = before->header.After(command, event, &edits_);
