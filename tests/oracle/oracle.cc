@@ -369,12 +369,13 @@ bool Oracle::Trial::IsRemovedInTransit(const Case& accused) const {
   });
 }
 
-// A client has put or deleted the key at a node where the write had expired, while an extension was on its
-// way.
+// A client has put or deleted the key or element at a node where the write had expired, while an extension
+// was on its way.
 bool Oracle::Trial::IsReplacedAfterExpiry(const Case& accused) const {
   return absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
     const auto is_known = [&](const Write& other) { return &other != write && Knew(*write, other); };
-    return write->clears_key && is_known(accused.write) && HasExpiredBy(accused, write->unix_ms, is_known);
+    return Removes(*write, accused.change.place) && is_known(accused.write) &&
+           HasExpiredBy(accused, write->unix_ms, is_known);
   });
 }
 
