@@ -161,6 +161,8 @@ bool Faults::AwaitSettled() {
   while (run_->now_ms() < ends_ms_) Wait(ends_ms_ - run_->now_ms());
   Wait(std::max(cluster_->witness.last_arrival_ms(), run_->now_ms() + notice_ms) - run_->now_ms());
   for (const uint64_t limit_ms = run_->now_ms() + kSettleMs; run_->now_ms() < limit_ms; Wait(5)) {
+    // The narrowest link carries 250 versions a second. Clients can write as many, so that no catch-up ends.
+    if (limit_ms - run_->now_ms() < kSettleMs / 2) cluster_->network.Widen();
     const auto has_news = [this](const auto& node) { return node->IsEchoedSince(ends_ms_); };
     if (SettledPrimary() != nullptr && std::ranges::all_of(cluster_->nodes, has_news)) return true;
   }

@@ -49,6 +49,7 @@ void Network::Send(const ConnectionPtr& connection, Side from, Action arrive) {
 }
 
 void Network::Occupy(const ConnectionPtr& connection, uint64_t duration_us) {
+  if (is_wide_) return;
   uint64_t& arrival_us = connection->ends[kAcceptor].last_arrival_us;
   arrival_us = std::max(arrival_us, run_->scheduler.now_us()) + duration_us;
 }

@@ -50,6 +50,8 @@ class Network {
   void Send(const ConnectionPtr& connection, Side from, Action arrive);
   // Delays all further messages of the opener, as a large one does on a slow link.
   void Occupy(const ConnectionPtr& connection, uint64_t duration_us);
+  // From now on, Occupy has no effect.
+  void Widen() { is_wide_ = true; }
   void Close(const ConnectionPtr& connection, Side from);
   // Closes the ends of a process that has died.
   void CloseAll(NodeIndex node);
@@ -74,6 +76,7 @@ class Network {
   std::vector<ConnectionPtr> connections_;
   std::multiset<Path> cuts_;
   std::pair<NodeIndex, uint64_t> slow_link_;
+  bool is_wide_ = false;
   uint64_t next_id_ = 1;
 };
 

@@ -56,7 +56,8 @@ Run::Run(Family family, uint64_t seed, std::ostream* log)
   Log("weather ", weather, ", ", setup.nodes, " nodes, durability ",
       setup.durability == Durability::kSync ? "sync" : "interval", ", delays up to ", setup.delay_max_us,
       " us, flushes up to ", setup.flush_max_us, " us, clocks up to ", setup.wall_skew_max_ms,
-      " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ", setup.window_bytes, " bytes");
+      " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ", setup.window_bytes, " bytes, ",
+      setup.entry_us, " us for a version");
 }
 
 void Run::Fail(const std::string& check, const std::string& why) {

@@ -352,6 +352,7 @@ bool World::IsSettled() const {
     // An element of an unfinished Sync waits for its header, even if that was lost with a disk.
     const kv::DataState& data = node->replica().data_state();
     if (data.sweeps > 0 && data.received.IsCoveredBy(data.version_vector)) return false;
+    if (data.sweeps != nodes_.front()->replica().data_state().sweeps) return false;
   }
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
