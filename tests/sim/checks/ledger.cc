@@ -140,6 +140,12 @@ const char* LedgerIsCorrect::FlawOfElementEntry(const kv::Conflict& conflict) co
   const Write::Change* const winner = facts().FindChange(won, conflict.ended_by ? conflict.key : stored_key);
   if (conflict.ended_by && conflict.ended_by != kv::DecidedBy::kBase) return nullptr;
   if (winner == nullptr) return "no node has had the winner";
+  // An increment can arrive before its header, so that the winner replaces it without knowing it.
+  const auto is_unknown = [&](const Timestamp& write) {
+    return !winner->causal_context.Includes(won.counter, write);
+  };
+  if (conflict.ended_by && absl::c_any_of(kv::ElementStateOf(conflict.loser).Writes(), is_unknown))
+    return nullptr;
   const auto is_unseen_version = [&](const Write* write) {
     const bool has_loser =
         write->timestamp == conflict.loser.timestamp ||

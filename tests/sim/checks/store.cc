@@ -77,8 +77,9 @@ void BatchesAreWhole::OnCommitted(NodeIndex node, const kv::Output&) {
     if (batch == nullptr || batch->internal) continue;
     const kv::Arrival::Way way = stored.version.arrival.way;
     const bool is_covered = facts().node(node).replica().version_vector().Covers(batch->timestamp);
-    if (way == kv::Arrival::Way::kLive && stored.version.IsTombstone() && !is_covered)
-      with_early_tombstone_.insert(batch->timestamp);
+    const bool is_early_tombstone = way == kv::Arrival::Way::kLive && stored.version.IsTombstone();
+    if (!is_covered && (is_early_tombstone || way == kv::Arrival::Way::kRepair))
+      sent_key_by_key_.insert(batch->timestamp);
     if (way != kv::Arrival::Way::kFull) continue;
     for (const std::string& key : MissingKeys(node, *batch)) split_at_[{batch->timestamp, key}].insert(node);
   }
@@ -108,7 +109,7 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
     const std::set<NodeIndex>& split_at = split_at_[{batch.timestamp, key}];
     const bool is_out_of_reach = batch.gone || !facts().node(node).HasMember(batch.coordinator);
     const bool was_split = split_at.size() > (is_out_of_reach ? 0 : split_at.count(node)) ||
-                           with_early_tombstone_.contains(batch.timestamp);
+                           sent_key_by_key_.contains(batch.timestamp);
     if (!is_covered && (was_split || std::ranges::any_of(facts().changes().at(key), is_higher))) continue;
     Violated(absl::StrCat("node ", NodeId(node), " shows the batch ", ToString(batch.timestamp), " without ",
                           key));

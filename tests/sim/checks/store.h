@@ -37,7 +37,8 @@ class AcknowledgedWritesSurvive : public Check {
 // Batches are whole (docs/protocol.md): a node that serves reads and has one version of a batch also has the
 // others, or higher ones. Until its version vector covers the batch, it may lack a key that a higher version
 // has replaced, or that a full Sync had not yet brought to the node that passed the batch on, or that was
-// lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a full node.
+// lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a full node,
+// or the first keys of a repair (repair_of_an_interrupted_catch_up.plan).
 class BatchesAreWhole : public Check {
  public:
   BatchesAreWhole(const Facts* facts, Findings* findings)
@@ -53,7 +54,7 @@ class BatchesAreWhole : public Check {
   std::vector<std::set<std::string>> unchecked_;  // By node: the keys stored since it last served reads.
   // By batch and key: the nodes that have lacked this part during a full Sync.
   std::map<std::pair<Timestamp, std::string>, std::set<NodeIndex>> split_at_;
-  std::set<Timestamp> with_early_tombstone_;
+  std::set<Timestamp> sent_key_by_key_;
 };
 
 // I7: deleted keys do not come back.
