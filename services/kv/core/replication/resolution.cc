@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/types/span.h"
@@ -180,8 +181,8 @@ class Resolver {
     const Conflict& first = place.front();
     const bool is_named = !first.field || request_.field || request_.loser;
     if (!request_.is_prefix && (is_named || transaction_.KindOf(first.key) != first.kind)) return true;
-    return std::ranges::any_of(place,
-                               [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
+    return absl::c_any_of(place,
+                          [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
   }
 
   // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
