@@ -801,6 +801,7 @@ void Failover::Wait(std::string why) {
 
 void Failover::BeginEpoch(uint64_t number, const std::string& why, Severity severity) {
   state_.epoch = {number, replica_->me(), replicas_->members()};
+  if (state_.epoch.in_sync.size() == replica_->member_count()) new_link_ms_.reset();  // All have returned.
   Report(absl::StrCat(DescribeEpoch(state_.epoch), ": ", why), severity);
 }
 

@@ -218,6 +218,20 @@ TEST_F(FailoverTest, ALongCommandMustEndOnlyIfThePrimaryHasToDecide) {
   EXPECT_STREQ(work(100, {kB, kC}), "the primary hands over");
 }
 
+TEST_F(FailoverTest, TheLinkOfAMemberThatHasJoinedAndLeftEndsNoLongCommand) {
+  a_->NoteNewLink(cluster_.now_ms());
+  WriteAsPrimary();
+  const ElectionState replica = StateOf(Role::kReplica, OriginOf(kA), 2);
+  ElectionState stopping = replica;
+  stopping.is_stopping = true;
+  Hear(replica, stopping);
+  ASSERT_EQ(a_->status().in_sync.size(), 2u);
+  a_->TakeHeartbeats();
+  EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), nullptr);
+  a_->NoteNewLink(cluster_.now_ms());
+  EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), "a member is returning");
+}
+
 TEST_F(FailoverTest, NodeThatStoresItsCandidacyNeitherShowsItNorGrantsALease) {
   epoch_ = EpochOf(2, kC);
   const ElectionState primary = StateOf(Role::kPrimary, OriginOf(kC), 2);
