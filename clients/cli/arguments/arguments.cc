@@ -209,7 +209,8 @@ void AddCommonOptions(CLI::App* app, RawArguments* raw) {
       ->capture_default_str();
   app->add_option("--timeout", raw->timeout,
                   "Limit the duration of the whole command [10s; call: 30s; del --prefix, du, load, dump, "
-                  "import, watch, snapshot, trace, scenario and console: none]")
+                  "import, export, rescue, watch, conflicts --watch, snapshot, trace, scenario and console: "
+                  "none]")
       ->type_name("DURATION");
   app->add_option("--attempt-timeout", raw->attempt_timeout,
                   "Limit the duration of each attempt [2s; functions: 5s]")
@@ -498,7 +499,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->fallthrough(purpose == Purpose::kParse);
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
-      "5 the function failed, 6 the condition does not hold, 7 import has left out keys.");
+      "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);

@@ -365,7 +365,7 @@ constexpr char kInitFooter[] =
     "Creates a certificate authority (ca.crt, ca.key) in DIR if there is none, and a certificate with its\n"
     "key for each SUBJECT:\n"
     "  node/A=10.0.0.1,a.example    node A of the store with its addresses\n"
-    "  server/rpc=10.0.0.4          a function server\n"
+    "  server/rpc=10.0.0.4          a function server or a witness\n"
     "  user/alice=read,write        a user with roles: read, write, admin,\n"
     "                               call:METHOD, call:*\n"
     "Users also get a token and a line in the file 'access'. Every certificate includes localhost.\n"

@@ -30,7 +30,8 @@ void AddMapVerbs(CLI::App* app, std::string* key, MapArguments* arguments) {
 
   CLI::App* set = app->add_subcommand("set", "Change and read the members of a set");
   set->require_subcommand(1);
-  set->footer("Adding a member wins over a concurrent deletion. The expiry belongs to the whole key.");
+  set->footer(
+      "Of two concurrent changes of a member, the later one wins. The expiry belongs to the whole key.");
   add(set, "add", "Add members, and create the set if the key has no value")
       ->add_option("MEMBER", arguments->words)
       ->required();
