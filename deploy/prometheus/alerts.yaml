@@ -23,7 +23,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} serves no reads"
+          summary: "{{ $labels.instance }} is not in the state serving, and fails its health check"
       - alert: LamppostWritesRefused
         expr: lamppost_kv_writes_refused == 1
         for: 1m

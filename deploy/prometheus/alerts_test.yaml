@@ -46,7 +46,7 @@ tests:
         alertname: LamppostNotServing
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", state: serving}
-            exp_annotations: {summary: "a:1 serves no reads"}
+            exp_annotations: {summary: "a:1 is not in the state serving, and fails its health check"}
   - name: LamppostNotServing stays quiet
     interval: 1m
     input_series:
