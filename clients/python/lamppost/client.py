@@ -63,7 +63,8 @@ class Entry(NamedTuple):
 class Conflict(NamedTuple):
     """Two concurrent writes of a key. The key may have changed since.
 
-    field: if it is not None, both writes concern this field of a map, and both entries have values of that field.
+    field: if it is not None, both writes concern this element of a collection, and both entries have values of that
+    element. It is a field, a member, the id of a stream's entry, or in a list a number such as "#0".
     """
 
     key: str
@@ -374,7 +375,7 @@ class Client:
         field: Optional[str] = None,
     ) -> int:
         """Resolves the open conflicts of a key, or of all keys with a prefix, and returns their number. keep: "winner"
-        leaves the present values, and "loser" writes the losers again. field: selects one field of the key's map."""
+        leaves the present values, and "loser" writes the losers again. field: selects one element, as in Conflict."""
         if keep not in ("winner", "loser"):
             raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
         request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field, **{f"keep_{keep}": True})
