@@ -214,7 +214,7 @@ function findRedisTrouble(state) {
     },
     waiting.length > 0 && {
       tone: 'warning',
-      what: `${isOrAre(waiting)} without a primary, so Redis clients wait.`,
+      what: `${isOrAre(waiting)} without a primary, so Redis commands do not run.`,
       advice: waiting[0].status.redis.witness?.url
         ? 'If this lasts, restore the other node or the witness, or see "lamppost hand-over --force".'
         : 'If this lasts, start the other members, or see --redis-wait.',

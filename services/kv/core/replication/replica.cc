@@ -128,7 +128,8 @@ absl::Status Replica::Load() {
   if (**format != absl::StrCat(kFormatVersion)) {
     return Precondition(
         reasons::kFormatUnknown,
-        absl::StrCat("the data has format ", **format, ", but this software reads format ", kFormatVersion));
+        absl::StrCat("the data has format ", **format, ", but this software reads format ", kFormatVersion,
+                     "; install the release that wrote it, and see docs/upgrades.md"));
   }
   absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
   if (!identity_bytes.ok()) return identity_bytes.status();
