@@ -2,7 +2,7 @@
 # chaos: test real nodes with crashes, cut and slow links, and full or wiped disks
 #
 # usage: ./run chaos [--minutes M] [OPTION…]        ./run chaos --help lists all options
-#        ./run chaos --long [--minutes M] [--archive FILE] [OPTION…]
+#        ./run chaos --long [--witness] [--minutes M] [--archive FILE] [OPTION…]
 # Installs missing packages, builds, and lets clients read and write at three or five nodes while processes,
 # links and disks fail. Then it ends all faults and checks all responses that the clients received. As root, every
 # node has its own network namespace; otherwise the links run through proxies on loopback. One run takes 60 seconds;
@@ -11,7 +11,8 @@
 #
 # --long is one continuous run of three nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
 # over gRPC and at the Redis primary, where scripts also work on a queue and on a hash of a million fields. The run
-# fails if a write is lost, or if memory or disk usage does not level off.
+# fails if a write is lost, or if memory or disk usage does not level off. With --witness, the third node is the witness
+# of the other two, and no id may be given twice.
 # It tests the archive that ./run package builds, or FILE. A failed run keeps the nodes' logs and data in chaos-out/.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -31,6 +31,13 @@ absl::Status WaitForAWrite(testing::Node* node) {
   return absl::DeadlineExceededError(absl::StrCat(status.message(), ": ", last.ToString()));
 }
 
+absl::Status WaitForProtection(testing::Node* node) {
+  return testing::WaitFor(absl::StrCat("the witness to protect node ", node->id()), kServeLimit, [&] {
+    const absl::StatusOr<kv::v1::StatusResponse> status = node->client()->Status();
+    return status.ok() && status->redis().has_witness() && status->redis().witness().problem().empty();
+  });
+}
+
 absl::StatusOr<history::Contents> ContentsOf(testing::Node* node) {
   history::Contents contents;
   kv::v1::ScanRequest request;
@@ -52,8 +59,9 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
                                                    const std::string& tombstone_retention) {
   std::unique_ptr<Arena> arena(new Arena);
   arena->network_ = std::move(network);
+  arena->has_witness_ = options.has_witness;
   for (int i = 0; i < options.nodes; ++i) {
-    const Place place = arena->network_->PlaceOf(i);
+    Place place = arena->network_->PlaceOf(i);
     testing::NodeOptions node;
     node.id = std::string(1, static_cast<char>('A' + i));
     node.host = place.control_host;
@@ -69,6 +77,12 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
       if (absl::Status status = testing::MountSmallDisk(disk, kSmallDiskBytes); !status.ok()) return status;
       node.data_directory = disk + "/data";
       node.flags.insert(node.flags.end(), {"--disk-reserve-bytes", absl::StrCat(kReserveBytes)});
+    }
+    if (options.has_witness && i == options.nodes - 1) {
+      place.peers.clear();
+    } else if (options.has_witness) {
+      node.flags.insert(node.flags.end(), {"--redis-witness", place.peers.back()});
+      place.peers.pop_back();
     }
     arena->version_vectors_.emplace_back();
     arena->version_vectors_.back().client =
@@ -137,18 +151,16 @@ void Arena::WipeDisk(int node) {
   version_vectors_[node].reported = kv::VersionVector();
 }
 
-std::vector<testing::Node*> Arena::AllNodes() {
-  std::vector<testing::Node*> nodes;
-  for (const auto& node : nodes_) nodes.push_back(node.get());
-  return nodes;
-}
-
 absl::Status Arena::WaitHealthy() {
-  for (const auto& node : nodes_) {
-    if (absl::Status status = node->WaitServing(kServeLimit); !status.ok()) return status;
-    if (absl::Status status = WaitForAWrite(node.get()); !status.ok()) return status;
+  std::vector<testing::Node*> members;
+  for (int i = 0; i < member_count(); ++i) {
+    testing::Node* const member = members.emplace_back(node(i));
+    absl::Status status = member->WaitServing(kServeLimit);
+    if (status.ok()) status = WaitForAWrite(member);
+    if (status.ok() && has_witness_) status = WaitForProtection(member);
+    if (!status.ok()) return status;
   }
-  return testing::WaitConverged(AllNodes(), kConvergeLimit);
+  return testing::WaitConverged(members, kConvergeLimit);
 }
 
 // A write whose client has hung up may still be in a queue. So the contents are read again until no hash has

@@ -35,6 +35,8 @@ class Arena {
   absl::Status Start();
 
   int size() const { return static_cast<int>(nodes_.size()); }
+  // The members have the first indexes. A further node is their witness.
+  int member_count() const { return size() - (has_witness_ ? 1 : 0); }
   testing::Node* node(int index) { return nodes_[index].get(); }
   Network* network() { return network_.get(); }
   std::vector<Target> targets() const;
@@ -51,8 +53,8 @@ class Arena {
   // The node must not be running.
   void WipeDisk(int node);
 
-  // Waits until every node serves and accepts a write, and all have converged. Call it when all faults are
-  // over.
+  // Waits until every member serves and accepts a write, and all have converged. A witness must name both
+  // members. Call it when all faults are over.
   absl::Status WaitHealthy();
   // Returns all keys of all nodes, read while nothing changes. If the nodes keep changing or do not converge,
   // returns what they had last, and the checks report what is wrong with it.
@@ -70,9 +72,9 @@ class Arena {
 
   Arena() = default;
 
-  std::vector<testing::Node*> AllNodes();
   std::string BallastPath() const { return small_disk_path_ + "/ballast"; }
 
+  bool has_witness_ = false;
   std::string small_disk_path_;  // Empty without a small disk.
   std::unique_ptr<Network> network_;
   std::vector<NodeVersionVector> version_vectors_;  // By node index.

@@ -14,8 +14,9 @@ struct Options {
   int64_t seconds = 60;
   uint64_t seed = 1;
   int nodes = 3;
+  bool has_witness = false;  // The last node is no member, but the witness of the others. Only in a long run.
   std::string durability = "sync";
-  std::string history_path;  // Empty: the history is not written.
+  std::string history_path = {};  // Empty: the history is not written.
   NetworkChoice network = NetworkChoice::kAuto;
 };
 

@@ -1,6 +1,8 @@
 #include "tests/integration/chaos/long/jobs.h"
 
+#include <algorithm>
 #include <set>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
@@ -13,7 +15,8 @@ constexpr char kQueueScript[] = R"(
   if redis.call('HEXISTS', 'jobs:fields', from) == 0 then from, to = to, from end
   redis.call('HDEL', 'jobs:fields', from)
   redis.call('HSET', 'jobs:fields', to, ARGV[1])
-  return redis.call('LPUSH', 'jobs:waiting', ARGV[1]))";
+  redis.call('LPUSH', 'jobs:waiting', ARGV[1])
+  return redis.call('INCR', 'jobs:id'))";
 // Leaves some jobs, so that both sides of a cut pop the same ones.
 constexpr char kFinishScript[] = R"(
   if redis.call('LLEN', 'jobs:waiting') <= 500 then return 0 end
@@ -54,14 +57,29 @@ absl::Status Jobs::Work(RedisClient* client) {
   const int64_t job = next_job_++;
   State& state = jobs_[job] = State::kSent;
   lock.unlock();
-  const absl::Status status =
-      client->Call({"EVAL", kQueueScript, "0", absl::StrCat(job), absl::StrCat(job % kFields)}).status();
-  if (!status.ok()) return status;
+  const absl::StatusOr<cli::RedisReply> id =
+      client->Call({"EVAL", kQueueScript, "0", absl::StrCat(job), absl::StrCat(job % kFields)});
+  if (!id.ok()) return id.status();
+  lock.lock();
   state = State::kAcknowledged;
+  ids_.push_back(id->integer);
+  lock.unlock();
   return client->Call({"EVAL", kFinishScript, "0"}).status();
 }
 
+absl::Status Jobs::CheckIds() {
+  std::vector<int64_t> ids = std::exchange(ids_, {});
+  if (!has_witness_) return absl::OkStatus();
+  std::ranges::sort(ids);
+  for (const int64_t id : ids) {
+    if (id <= checked_id_) return absl::DataLossError(absl::StrCat("the id ", id, " was given twice"));
+    checked_id_ = id;
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<std::string> Jobs::Check(RedisClient* client) {
+  if (absl::Status status = CheckIds(); !status.ok()) return status;
   const auto wrong = [](int64_t job, absl::string_view how) {
     return absl::DataLossError(absl::StrCat("job ", job, " ", how));
   };

@@ -5,7 +5,8 @@
 //
 //   - every acknowledged job waits or is finished, and no job of an earlier checkpoint has returned;
 //   - a field was renamed exactly if its job exists, so the script was atomic;
-//   - the hash has kept its size.
+//   - the hash has kept its size;
+//   - with a witness, no two jobs have drawn the same id from a counter.
 //
 // Work is thread-safe, but must not run during the other calls.
 #ifndef LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_JOBS_H_
@@ -27,6 +28,8 @@ class Jobs {
  public:
   static constexpr char kKeyPrefix[] = "jobs:";
 
+  explicit Jobs(bool has_witness) : has_witness_(has_witness) {}
+
   // Creates the hash.
   absl::Status Fill(RedisClient* client);
   // Queues a job, and finishes some while many wait.
@@ -39,7 +42,12 @@ class Jobs {
   static constexpr int64_t kFields = 1'000'000;
   enum class State { kSent, kAcknowledged, kWaiting };  // The last one: at the latest checkpoint.
 
+  absl::Status CheckIds();
+
+  const bool has_witness_;
   std::mutex mutex_;
+  std::vector<int64_t> ids_;  // The acknowledged ids since the latest checkpoint.
+  int64_t checked_id_ = 0;    // The highest id at the latest checkpoint.
   int64_t next_job_ = 0;
   std::map<int64_t, State> jobs_;
   std::vector<bool> is_renamed_ = std::vector<bool>(kFields);  // At the latest checkpoint.

@@ -67,7 +67,10 @@ struct Tally {
 class LongRun {
  public:
   explicit LongRun(const LongRunOptions& options)
-      : options_(options), length_(absl::Minutes(options.minutes)), workload_(KeyCounts(), options.seed) {}
+      : options_(options),
+        length_(absl::Minutes(options.minutes)),
+        workload_(KeyCounts(), options.seed),
+        jobs_(options.has_witness) {}
 
   RunResult Run() {
     absl::StatusOr<RunEnvironment> environment =
@@ -98,12 +101,13 @@ class LongRun {
 
   absl::Status Start(std::unique_ptr<Network> network) {
     absl::StatusOr<std::unique_ptr<Arena>> arena =
-        Arena::Make(Options(), std::move(network), SmallDisk::kNone, /*tombstone_retention=*/"1m");
+        Arena::Make({.has_witness = options_.has_witness}, std::move(network), SmallDisk::kNone,
+                    /*tombstone_retention=*/"1m");
     if (!arena.ok()) return arena.status();
     arena_ = *std::move(arena);
     std::vector<Address> grpc_addresses;
     std::vector<Address> redis_addresses;
-    for (int i = 0; i < arena_->size(); ++i) {
+    for (int i = 0; i < arena_->member_count(); ++i) {
       const Place place = arena_->network()->PlaceOf(i);
       const absl::StatusOr<int> port = testing::ReservePort();
       if (!port.ok()) return port.status();
@@ -113,11 +117,13 @@ class LongRun {
       flags->insert(flags->end(), {"--redis-port", absl::StrCat(*port), "--cache-bytes", "8MiB"});
       // In a namespace, clients reach the Redis port from outside.
       if (place.control_host != "127.0.0.1") flags->push_back("--insecure");
-      if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
-      usage_.push_back({Growth(length_), Growth(length_)});
     }
-    // Each node is the first choice of four clients.
     for (int i = 0; i < arena_->size(); ++i) {
+      if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
+    }
+    // Each member is the first choice of four clients.
+    for (int i = 0; i < arena_->member_count(); ++i) {
+      usage_.push_back({Growth(length_), Growth(length_)});
       workers_.push_back({Protocol::kGrpc, MakeGrpcApplication(grpc_addresses)});
       workers_.push_back({Protocol::kGrpc, MakeGrpcApplication(grpc_addresses)});
       workers_.push_back({Protocol::kRedis, MakeRedisApplication(redis_addresses)});
@@ -187,7 +193,7 @@ class LongRun {
   void SampleDisks() {
     if (Elapsed() < next_sample_) return;
     next_sample_ = Elapsed() + kSampleInterval;
-    for (int i = 0; i < arena_->size(); ++i)
+    for (int i = 0; i < arena_->member_count(); ++i)
       usage_[i].disk.Add(Elapsed(), DirectoryBytes(arena_->node(i)->data_directory()));
   }
 
@@ -209,7 +215,7 @@ class LongRun {
 
     absl::StatusOr<NodeContents> contents;
     std::string usage;
-    for (int i = 0; i < arena_->size(); ++i) {
+    for (int i = 0; i < arena_->member_count(); ++i) {
       testing::Node* node = arena_->node(i);
       contents = ReadNodeContents(ParseAddress(node->address()).value());
       if (!contents.ok()) return Fail(contents.status().ToString());
@@ -241,7 +247,7 @@ class LongRun {
       if (is_judged && !growth.IsSteady())
         Fail(absl::StrCat("the ", name, " has changed by more than ", kChangePercentMax, " %"));
     };
-    for (int i = 0; i < arena_->size(); ++i) {
+    for (int i = 0; i < arena_->member_count(); ++i) {
       judge(absl::StrCat("memory of ", arena_->node(i)->id()), usage_[i].memory);
       judge(absl::StrCat("disk of ", arena_->node(i)->id()), usage_[i].disk);
     }
@@ -256,7 +262,7 @@ class LongRun {
       std::cout << "FAILED: " << failures_[i] << "\n";
     std::cout << (failures_.empty() ? "passed" : absl::StrCat("failed with ", failures_.size(), " findings"))
               << "; repeat with: ./run chaos --long --minutes " << options_.minutes << " --seed "
-              << options_.seed << std::endl;
+              << options_.seed << (options_.has_witness ? " --witness" : "") << std::endl;
     return failures_.empty() ? RunResult::kPassed : RunResult::kFailed;
   }
 
@@ -274,7 +280,7 @@ class LongRun {
   std::vector<Worker> workers_;
   Jobs jobs_;
   std::vector<RedisClient> job_clients_;
-  std::vector<Usage> usage_;  // By node index.
+  std::vector<Usage> usage_;  // For each member.
   absl::Duration next_sample_;
   int epochs_ = 0;
   Tally total_;

@@ -2,7 +2,8 @@
 //
 // In each epoch, clients work at all nodes while links are cut and the nodes B and C are killed or restarted.
 // Then the clients pause, the nodes must converge, and every key of every node is compared with the model
-// (model.h). Node A is never restarted, because a restart would hide a leak of memory.
+// (model.h). Node A is never restarted, because a restart would hide a leak of memory. With a witness, C is
+// the witness of A and B, and has no clients.
 //
 // The nodes have small write buffers and a small block cache. With the default sizes, these would take most
 // of the run to fill, and their cycles would hide the growth of everything else (growth.h).
@@ -22,6 +23,7 @@ inline constexpr int kJudgedMinutesMin = 60;
 struct LongRunOptions {
   int minutes = kJudgedMinutesMin;
   uint64_t seed = 1;
+  bool has_witness = false;
 };
 
 // Prints a line for each fault and checkpoint, and a summary. Ends at the first checkpoint that fails. Call

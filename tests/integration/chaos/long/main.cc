@@ -9,14 +9,15 @@ int main(int argc, char** argv) {
   using namespace lamppost::chaos;
   CLI::App app(
       "long_run: tests three nodes with kills, cuts and restarts for a long time, and checks that they lose "
-      "no "
-      "write and that their memory and disk usage level off.");
+      "no write and that their memory and disk usage level off.");
   LongRunOptions options;
   app.add_option("--minutes", options.minutes, "Run for this many minutes; below 60, growth is not judged")
       ->capture_default_str()
       ->check(CLI::Range(1, 7 * 24 * 60));
   app.add_option("--seed", options.seed, "The seed of the fault schedule and of the clients' operations")
       ->capture_default_str();
+  app.add_flag("--witness", options.has_witness,
+               "Run two nodes and their witness, and also check that no id is given twice");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
