@@ -55,7 +55,6 @@ struct Flags {
   std::string scrub_interval = "24h";
   std::string tombstone_retention = "1h";
   bool enable_faults = false;
-  bool lists_redis_commands = false;
 };
 
 constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
@@ -156,8 +155,7 @@ void Declare(CLI::App* app, Flags* flags) {
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
       ->type_name("DURATION");
-  app->add_flag("--list-redis-commands", flags->lists_redis_commands,
-                "List the commands of the Redis port, and exit");
+  app->add_flag("--list-redis-commands", "List the commands of the Redis port, and exit");
 
   DeclareStorage(app, flags);
   DeclareLimits(app, flags);
@@ -457,8 +455,8 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   Flags flags;
   Declare(&app, &flags);
   std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server);
-  // As --version, it does without the required options.
-  if (flags.lists_redis_commands) return ExitNow{0, redis::CommandNames()};
+  // Like --version, it does without the required options. After an error, CLI11 may have set no variable.
+  if (app.count("--list-redis-commands") > 0) return ExitNow{0, redis::CommandNames()};
   if (exit_now) return *std::move(exit_now);
   absl::StatusOr<Settings> settings = Check(flags);
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());
