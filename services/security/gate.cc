@@ -206,7 +206,8 @@ bool Gate::Recognizes(absl::string_view authorization, const std::string& certif
 
 absl::Status Gate::RefusePlainText(const Context& context) {
   return Refuse(context, MakeError(absl::StatusCode::kUnauthenticated, reasons::kPlainText,
-                                   "this port uses TLS, but the call was plain text: write https://"));
+                                   "this port uses TLS, but the call was plain text: write https://, or give "
+                                   "lamppost --tls-ca or LAMPPOST_TLS_CA"));
 }
 
 absl::StatusOr<std::string> Gate::AuthorizeNode(const Context& context) {

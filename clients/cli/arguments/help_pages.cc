@@ -51,7 +51,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"load", "load all.jsonl"},
     {"dump", "dump all.jsonl\ndump users.jsonl --prefix user/"},
     {"import", "import redis://127.0.0.1:6379 --dry-run\nimport redis://127.0.0.1:6379"},
-    {"export", "export redis://127.0.0.1:6379"},
+    {"export", "export redis://127.0.0.1:6380"},
     {"watch", "watch user/"},
     {"status", "--node 127.0.0.1:8000,127.0.0.1:8001 status"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},

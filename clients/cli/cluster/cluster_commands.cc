@@ -293,7 +293,7 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("hash"), Printable(status.content_hash())});
   table.Add({Title("stable"), absl::StrCat(status.stable())});
   for (const kv::v1::StabilityBlocker& blocker : status.blocked_by()) {
-    table.Add({Title("blocked by"), Blocker(blocker)});
+    table.Add({Title("gc waits for"), Blocker(blocker)});
   }
   table.Add({Title("gc watermark"), absl::StrCat(status.gc_watermark())});
   table.Add({Title("conflicts"), Conflicts(status)});

@@ -371,7 +371,7 @@ TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
       "disk            1.0 GiB free\n"
       "hash            0123456789abcdef0123456789abcdef\n"
       "stable          100\n"
-      "blocked by      B: has A.2 up to 100 only\n"
+      "gc waits for    B: has A.2 up to 100 only\n"
       "gc watermark    90\n"
       "conflicts       3, 2 open, 5 older ones dropped\n"
       "durability      sync\n"
