@@ -11,7 +11,12 @@ from procedures import blocks_of, perform
 
 NODES = "AB"
 LIMIT_S = 120
-OLD_REDIS_UNIT = "[Service]\nExecStart=/root/redis-server\n[Install]\nWantedBy=multi-user.target\n"
+OLD_REDIS_UNIT = """[Service]
+Type=notify
+ExecStart=/root/redis-server /etc/redis/redis.conf --supervised systemd
+[Install]
+WantedBy=multi-user.target
+"""
 OLD_PASSWORD = "old-password"
 
 
@@ -25,10 +30,12 @@ class TwoHosts:
             host.write("/etc/apt/apt.conf.d/offline", 'APT::Install-Recommends "false";\n')
         # In Debian, redis-server is a link to this program of redis-tools.
         self.host("A").write("/etc/systemd/system/redis-server.service", OLD_REDIS_UNIT)
+        self.host("A").run("mkdir -p /etc/redis")
+        self.host("A").write("/etc/redis/redis.conf", "port 6379\n")
         self.host("A").run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemctl enable --now redis-server")
-        hosts.wait_for("the old Redis", lambda: self.host("A").ask("redis-cli PING") == "PONG\n", LIMIT_S)
         self.host("A").run("redis-cli SET session:1 alice EX 86400 && redis-cli HSET cart:1 apples 3")
         self.host("A").run(f"redis-cli CONFIG SET requirepass {OLD_PASSWORD}")
+        self.host("A").run(f"echo requirepass {OLD_PASSWORD} >>/etc/redis/redis.conf")
 
     def host(self, node):
         return self.hosts[NAMES[node]]
@@ -154,6 +161,19 @@ class TwoHostsTest(unittest.TestCase):
         pair.await_everywhere("EXISTS later", "0")
         pair.await_in_sync()
         self.assertEqual(pair.redis("B", "SET restored 1", "WAIT 1 0"), ["OK", "1"])
+
+    def test_application_returns_to_its_redis(self):
+        pair, host = self.pair, self.pair.host("A")
+        self.assertEqual(pair.redis("B", "SET moved back", "HDEL cart:1 apples"), ["OK", "1"])
+        pair.follow("Return to Redis")
+        replies = host.run(f"export REDISCLI_AUTH={OLD_PASSWORD}; redis-cli GET moved; redis-cli EXISTS cart:1")
+        self.assertEqual(replies.split(), ["back", "0"])
+
+        host.run("systemctl disable --now redis-server")
+        for node in NODES:
+            pair.host(node).run(f"systemctl enable --now --no-block lamppost-kv@{node} lamppost-backup.timer")
+        pair.await_in_sync()
+        self.assertEqual(pair.redis("B", "HSET cart:1 apples 3"), ["1"])
 
 
 if __name__ == "__main__":

@@ -93,6 +93,20 @@ class WitnessTest(unittest.TestCase):
             finally:
                 pair.host(lost).boot()
 
+    def test_renewal_reaches_all_three_hosts_and_keeps_the_roles(self):
+        pair = self.pair
+        renewal, *installations = blocks_of("two-hosts", "Renew the certificates")
+        epoch = pair.redis_status("A")["epoch"]
+        pair.perform(renewal)
+        for node, name in ("B", "node-B.crt"), ("W", "server-W.crt"):
+            pair.host(node).copy_in(f"{pair.host('A').directory}/root/tls/{name}", f"/root/tls/{name}")
+        pair.perform("".join(installations))
+        for node in "ABW":
+            hosts.wait_for(f"the reload at {node}", lambda: "reloaded certificates and users" in pair.host(node).ask(
+                "journalctl -u 'lamppost-kv@*'"), LIMIT_S)
+        pair.await_protection()
+        self.assertEqual(pair.redis_status("A")["epoch"], epoch)
+
     def test_application_has_no_access_to_the_witness(self):
         address = self.pair.host("W").address
         answer = self.pair.host("A").ask(
