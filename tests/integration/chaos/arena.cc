@@ -80,6 +80,8 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
     }
     if (options.has_witness && i == options.nodes - 1) {
       place.peers.clear();
+      // Without peers, a node listens only on loopback.
+      if (!place.launcher.empty()) node.flags.insert(node.flags.end(), {"--listen", "0.0.0.0", "--insecure"});
     } else if (options.has_witness) {
       node.flags.insert(node.flags.end(), {"--redis-witness", place.peers.back()});
       place.peers.pop_back();
