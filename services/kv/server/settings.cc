@@ -155,7 +155,7 @@ void Declare(CLI::App* app, Flags* flags) {
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
       ->type_name("DURATION");
-  app->add_flag("--list-redis-commands", "List the commands of the Redis port, and exit");
+  app->add_flag("--list-redis-commands")->description("List the commands of the Redis port, and exit");
 
   DeclareStorage(app, flags);
   DeclareLimits(app, flags);
