@@ -65,7 +65,7 @@ class Cases:
             queue.enqueue_in(datetime.timedelta(0), "jobs.record", number, attachment=os.urandom(13_000))
         workers = [self.launch(sys.executable, "-m", "rq.cli", "worker", "--with-scheduler", "--quiet",
                                "--worker-class", "rq.worker.SimpleWorker", "--url", url_of(server))
-                   for server in self.servers]
+                   for server in self.servers * 5]
         try:
             for runs in range(20, count + 1, 20):
                 wait_for(f"{runs} runs", lambda: (self.folder / "runs").read_text().count("\n") >= runs)
