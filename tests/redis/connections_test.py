@@ -66,14 +66,13 @@ class BusyTest(TlsPairTest):
 
 
 class FullTest(TlsPairTest):
-    OPTIONS = ("--memory-bytes-max", "128MiB")
     CLIENTS_MAX = 2048
 
     def wait_for_clients(self, client, count):
         wait_for(f"{count} clients", lambda: info(client)["connected_clients"] == str(count))
 
     def test_newcomers_are_refused_and_members_get_in(self):
-        nodes = self.start_pair(*self.OPTIONS)
+        nodes = self.start_pair("--memory-bytes-max", "128MiB")
         primary = wait_until_in_sync(*nodes)
         replica, = set(nodes) - {primary}
         operator, worker = self.connect(primary), self.connect(replica)
@@ -97,7 +96,7 @@ class FullTest(TlsPairTest):
 
     def test_only_strangers_lose_their_places(self):
         self.certify(self.tls)
-        nodes = primary, replica = self.start_tls_pair(*self.OPTIONS)
+        nodes = primary, replica = self.start_tls_pair("--memory-bytes-max", "192MiB")
         operator, worker, stranger = self.log_in(primary), self.connect(replica, self.context()), self.connect(replica)
         worker.send(encode("BRPOP", "jobs", 0))
         self.assert_error(stranger.call("PING"), "NOAUTH")
@@ -155,7 +154,7 @@ class CrowdTest(TlsPairTest):
     def test_an_idle_client_with_tls_and_a_tunnel_stays_within_its_share_of_the_memory(self):
         self.certify(self.tls)
         nodes = self.start_tls_pair("--memory-bytes-max", "256MiB")
-        context, count = self.context(), 300
+        context, count, share = self.context(), 300, 96 * KIB
 
         def add_clients():
             for _ in range(count):
@@ -163,4 +162,5 @@ class CrowdTest(TlsPairTest):
             return [node.metric("process_resident_memory_bytes") for node in nodes]
 
         for before, after in zip(add_clients(), add_clients()):
-            self.assertLess((after - before) / count, 64 * KIB)
+            self.assertLess((after - before) / count, share)
+        self.assertLessEqual(int(info(self.connect(nodes[0], context))["maxclients"]) * share, 256 * KIB * KIB)

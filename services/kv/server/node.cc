@@ -482,7 +482,8 @@ void Node::CreateRedisServer() {
   options.socket_threads = settings_.redis_threads;
   options.read_threads = 2 * settings_.redis_threads;
   options.failover_timeout_ms = settings_.failover.value_or(FailoverOptions()).timeout_ms;
-  options.clients_max = settings_.memory_bytes_max / redis::kIdleClientBytesMax;
+  options.clients_max = settings_.memory_bytes_max /
+                        (tls_ == nullptr ? redis::kIdleClientBytesMax : redis::kIdleTlsClientBytesMax);
   // The store, the other port and everything else have an eighth each.
   options.descriptors_max = DescriptorsMax() / 8 * 5;
   options.budget = server_->unread_answers()->budget();

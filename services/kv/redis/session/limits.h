@@ -61,8 +61,10 @@ inline constexpr size_t kReadAheadBytes = size_t{256} << 10;
 // The limits of Redis for clients that have not authenticated.
 inline constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
 inline constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;
-// The memory for an idle client in the worst case: at a replica, with TLS to the client and to the primary.
+// The memory for an idle client. The worst case is a replica with TLS to the client and to the primary.
+// With OpenSSL 3.6, each of these two connections takes up to 43 KiB.
 inline constexpr size_t kIdleClientBytesMax = size_t{64} << 10;
+inline constexpr size_t kIdleTlsClientBytesMax = size_t{96} << 10;
 
 // The parts of a command's memory that only its own node holds. CommandBytesMax bounds the rest.
 struct MemoryLimits {
