@@ -3,7 +3,7 @@
 //
 // The first byte of an input selects the settings (RedisSetting). Steps follow, separated by '|'. The first
 // byte of a step names a client, and the second an action (RedisSessions::Step). The driver and the read
-// pool run only when a step says so. An input therefore fixes the order of all events except expiries
+// pools run only when a step says so. An input therefore fixes the order of all events except expiries
 // and the pauses of long scans.
 #include <array>
 #include <memory>
@@ -85,14 +85,13 @@ class RedisSessions {
  public:
   explicit RedisSessions(uint8_t settings) : node_(SettingsOf(settings), &storage_) {
     node_.driver()->Post([](kv::Replica*) {});
-    node_.hub()->executor.RunInPool([this] { scans_.Wait(); });
     groups_.AwaitArrival();
-    scans_.AwaitArrival();
+    for (const bool is_long : {false, true}) HoldPool(is_long).AwaitArrival();
   }
 
   ~RedisSessions() {
     groups_.Open();
-    scans_.Open();
+    for (Turnstile& pool : pools_) pool.Open();
   }
 
   void Step(absl::string_view step) {
@@ -196,9 +195,15 @@ class RedisSessions {
     groups_.Pass();
   }
 
+  // Lets the pool's only thread wait after its present work.
+  Turnstile& HoldPool(bool is_long) {
+    Turnstile& pool = pools_[is_long];
+    node_.hub()->executor.RunInPool(is_long, [&pool] { pool.Wait(); });
+    return pool;
+  }
+
   void RunScans() {
-    node_.hub()->executor.RunInPool([this] { scans_.Wait(); });
-    scans_.Pass();
+    for (const bool is_long : {false, true}) HoldPool(is_long).Pass();
   }
 
   // The last two turns take the batches back and wake their sessions.
@@ -226,7 +231,7 @@ class RedisSessions {
   kv::MemoryStorage storage_;
   security::Gate gate_{PolicyWithRole("admin")};
   Turnstile groups_;
-  Turnstile scans_;
+  std::array<Turnstile, 2> pools_;  // For short and for long reads.
   redis::TestNode node_;
   std::array<std::optional<Client>, 4> clients_;
   bool has_drained_ = false;
