@@ -229,7 +229,7 @@ class StrangerTest(LimitTest):
             wait_for("the node to close strangers", lambda: count_readable(strangers) > 600)
         self.assertEqual([client.call("PING") for client in pool], ["PONG"] * 20)
         self.assert_served(https)
-        self.assert_error(redis_stranger.read(), "ERR closing the connection: max number of clients reached: .* 4096")
+        self.assert_error(redis_stranger.read(), "ERR closing the connection: max number of clients reached: .* 2730")
         self.assertRegex(str(http_answer(http_stranger)), "429.*too many connections: .* 1024")
         self.assertIn("too many connections", self.node.log())
         self.log_in()
