@@ -145,6 +145,9 @@ class RedisSessions {
       client.reset();
     }
     RunUntil([&] { return !node_.HasSessions(); });
+    // If a client gives up a blocking command that has just got its reply, the driver holds the command
+    // until its next group.
+    RunGroup();
     FUZZ_CHECK(statistics.buffer_bytes == 0, "the buffers of an ended session still count");
     for (const redis::Place place : {redis::Place::kPool, redis::Place::kDriver})
       FUZZ_CHECK(node_.hub()->executor.finished_bytes(place) == 0,
