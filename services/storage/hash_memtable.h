@@ -1,5 +1,5 @@
 // A RocksDB memtable for many writes and point reads in random order and few scans. Compared with RocksDB's
-// default, it halves the processor time of a bulk write (docs/benchmarks.md).
+// default, it halves the processor time of a bulk write.
 //
 // RocksDB's skip list keeps entries sorted at all times. Each insert follows some twenty pointers to uncached
 // memory. This memtable inserts into a hash table with one or two cache misses and sorts on demand, so most
