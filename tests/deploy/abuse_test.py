@@ -111,6 +111,7 @@ class AbuseTest(unittest.TestCase):
         except hosts.Unusable as reason:
             raise unittest.SkipTest(str(reason))
         cls.addClassCleanup(cls.hosts.__exit__, None, None, None)
+        cls.other_address = cls.hosts.add_outside_address()
         work = tempfile.TemporaryDirectory()
         cls.addClassCleanup(work.cleanup)
         subprocess.run(["dpkg-deb", "-x", PACKAGE, work.name], check=True)
@@ -131,10 +132,18 @@ class AbuseTest(unittest.TestCase):
     def memory_bytes(self, field):
         return int(self.host.run(f"awk '/^{field}:/{{print $2}}' /proc/{self.pid.strip()}/status")) << 10
 
-    def connect(self):
-        made = socket.create_connection((self.host.address, PORT), timeout=30)
+    def connect(self, source_address=None):
+        made = socket.create_connection((self.host.address, PORT), 30, source_address)
         self.sockets.append(made)
         return made
+
+    def connect_from_other_address(self):
+        """For attacks that exceed the limit of connections.
+
+        The node then closes the most idle connections of the address that has the most. If the reader had the same
+        address, a pause before its request would make it one of them.
+        """
+        return self.connect((self.other_address, 0))
 
     def connect_and_acknowledge_settings(self):
         """Connects and acknowledges the node's HTTP/2 settings."""
@@ -183,7 +192,7 @@ class AbuseTest(unittest.TestCase):
 
     def test_survives_ten_thousand_idle_connections(self):
         for i in range(CONNECTIONS):
-            to = self.connect()
+            to = self.connect_from_other_address()
             if i % 2 == 0:
                 self.send(to, GREETING)
         self.check()
@@ -240,7 +249,7 @@ class AbuseTest(unittest.TestCase):
 
     def test_survives_ten_thousand_idle_http_connections(self):
         for i in range(CONNECTIONS):
-            self.send(self.connect(), b"GET /healthz HTTP/1.1\r\n" + b"\r\n" * (i % 2))
+            self.send(self.connect_from_other_address(), b"GET /healthz HTTP/1.1\r\n" + b"\r\n" * (i % 2))
         self.check()
 
     def test_survives_http_headers_sent_byte_by_byte(self):

@@ -286,6 +286,12 @@ class Hosts:
         """The address of this machine on the hosts' network."""
         return self._network + "254"
 
+    def add_outside_address(self):
+        """Gives this machine a second address on the hosts' network, and returns it. Call it once."""
+        address = self._network + "253"
+        _run(["ip", "addr", "add", address + "/24", "dev", self.bridge])
+        return address
+
     def disk(self, name):
         """Returns the directory on this machine that holds the host's disk."""
         return os.path.join(self._work, name + ".disk")
