@@ -416,10 +416,10 @@ void Oracle::NoteClock(uint64_t unix_ms) {
 
 void Oracle::NoteDiskLoss(const kv::VersionVector& kept) {
   for (RecordedWrite& write : writes_) write.is_on_lost_disk |= !kept.Covers(write.timestamp);
-  const auto lost =
-      std::ranges::partition(records_, [&](const auto& each) { return kept.Covers(each.first); });
-  for (auto& [written, record] : lost) lost_records_.push_back(std::move(record));
-  records_.erase(lost.begin(), lost.end());
+  const auto is_kept = [&](const auto& each) { return kept.Covers(each.first); };
+  const auto first_lost = std::partition(records_.begin(), records_.end(), is_kept);
+  for (auto it = first_lost; it != records_.end(); ++it) lost_records_.push_back(std::move(it->second));
+  records_.erase(first_lost, records_.end());
 }
 
 void Oracle::NoteUndo(const std::string& key, const std::string& node_id, uint64_t first_counter) {

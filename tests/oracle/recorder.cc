@@ -100,7 +100,7 @@ void Recorder::OnStarted(size_t node, const kv::StoreReader& store) {
   nodes_[node] = {};
   for (auto& [stored_key, version] : kv::testing::Dump(store, kv::testing::Tombstones::kIncluded)) {
     nodes_[node].keys[kv::OwnerOf(stored_key)][stored_key] =
-        std::make_shared<kv::KeyedVersion>(stored_key, std::move(version));
+        std::make_shared<kv::KeyedVersion>(kv::KeyedVersion{stored_key, std::move(version)});
   }
 }
 
@@ -123,7 +123,7 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
   const bool is_restored =
       versions.contains(stored_key) && version.timestamp < versions[stored_key]->version.timestamp;
   if (!held) versions.erase(stored_key);
-  const auto stored = std::make_shared<const kv::KeyedVersion>(stored_key, version);
+  const auto stored = std::make_shared<const kv::KeyedVersion>(kv::KeyedVersion{stored_key, version});
   if (version.arrival.way == kv::Arrival::Way::kWritten && !is_restored) {
     const auto it = versions.find(stored_key);
     const kv::Version* const before = it == versions.end() ? nullptr : &it->second->version;
@@ -311,7 +311,7 @@ Verdict Recorder::Judge(const kv::StoreReader& store, const std::string& without
       ledger.push_back(*std::move(content));
     if (kv::IsSystemKey(stored_key)) continue;
     snapshots[std::string(kv::OwnerOf(stored_key))].push_back(
-        std::make_shared<kv::KeyedVersion>(stored_key, std::move(version)));
+        std::make_shared<kv::KeyedVersion>(kv::KeyedVersion{stored_key, std::move(version)}));
   }
   std::vector<Content> data;
   for (const auto& [key, snapshot] : snapshots)

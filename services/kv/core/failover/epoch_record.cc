@@ -35,7 +35,7 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   if (!record.epoch.in_sync.empty()) record.epoch.primary = decoder.GetOrigin();
   if (!decoder.Done()) record.claims = decoder.Varint();
   if (!decoder.Done()) {
-    EpochRecord::WithWitness& witness = record.witness.emplace();
+    EpochRecord::WithWitness& witness = record.witness.emplace(EpochRecord::WithWitness{});
     witness.url = std::string(decoder.StringView());
     witness.store = decoder.Varint();
     witness.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
