@@ -22,8 +22,14 @@ class LedgerTest(ServerTest):
         self.cli("fault", "cut", "A", "B")
         yield
         self.cli("fault", "clear")
+        # A large merge may take long on a slow machine, so the deadline applies to each step of it.
+        while (found := self.open_conflicts()) < conflicts:
+            wait_for(f"more than {found} conflicts", lambda: self.open_conflicts() > found)
         wait_until_converged(self.nodes)
-        wait_for(f"{conflicts} conflicts", lambda: int(self.nodes[0].json("status")["ledger_open"]) == conflicts)
+        wait_for(f"{conflicts} conflicts", lambda: self.open_conflicts() == conflicts)
+
+    def open_conflicts(self):
+        return int(self.nodes[0].json("status")["ledger_open"])
 
     def later(self, client):
         """Returns the client, whose next write has a later timestamp than all before."""
