@@ -22,6 +22,8 @@ OPTIONS = ("--memory-bytes-max", MEMORY_BYTES_MAX, "--durability", "interval")
 LARGE = os.urandom(MIB)
 SERVICE = "/lamppost.kv.v1.KvService/"
 BUFFER_LIMIT = "67108864 bytes, a quarter of --memory-bytes-max"
+# Even an idle node takes this much more memory with AddressSanitizer. Only then does .bazelrc set the variable.
+SANITIZER_BYTES = 50 * MIB if "ASAN_OPTIONS" in os.environ else 0
 
 # By default, AddressSanitizer holds back as much freed memory as the node may use in total.
 os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
@@ -86,7 +88,7 @@ class MemoryTest(LimitTest):
     def tearDown(self):
         self.assertTrue(self.honest.call("GET", "large") == LARGE)
         self.node.cli("put", "x", 10)
-        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX)
+        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX + SANITIZER_BYTES)
 
     def leave_unread(self, *groups):
         """A group is a port, a number of clients, and the request of each. The node finds all requests at once."""
