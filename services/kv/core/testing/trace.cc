@@ -132,8 +132,8 @@ std::string Describe(const SyncMessage& message, const std::string& receiver) {
     separator = ", ";
   }
   if (message.full) {
-    absl::StrAppend(&text, ", keys from '", message.full->start, "' to '", message.full->end,
-                    "', collected up to ", Braced(message.gc_watermark));
+    absl::StrAppend(&text, ", keys from '", absl::CHexEscape(message.full->start), "' to '",
+                    absl::CHexEscape(message.full->end), "', collected up to ", Braced(message.gc_watermark));
   }
   if (message.progress > 0) absl::StrAppend(&text, ", progress ", message.progress);
   if (message.after > 0) absl::StrAppend(&text, " after #", message.after);
