@@ -296,7 +296,7 @@ class OperatorTest(WitnessTest):
         self.assert_shown(a, ["A", "B"], "")
 
     def test_writes_cause_no_calls_to_the_witness(self):
-        """Each node reads the record once a second, whatever its clients do."""
+        """Whatever the clients do, each node reads the record once a second, and the primary rewrites it every 10 s."""
         def calls(method):
             return sum(value for name, value in w.metrics().items()
                        if name.startswith("lamppost_requests_total") and f'method="{method}"' in name)
@@ -306,7 +306,7 @@ class OperatorTest(WitnessTest):
         began_s, gets, puts = time.monotonic(), calls("Get"), calls("Put")
         for client in clients * 250:
             self.assertEqual(client.call("SET", "k", "v"), "OK")
-        self.assertEqual(calls("Put"), puts)
+        self.assertLessEqual(calls("Put") - puts, (time.monotonic() - began_s) / 10 + 2)
         self.assertLessEqual(calls("Get") - gets, len(clients) * (time.monotonic() - began_s + 2))
         self.assertGreater(min(gets, puts), 0)
         self.freeze(w)
