@@ -40,15 +40,15 @@ def reserve_port():
     raise OSError("found no free port")
 
 
-def wait_for(what, condition):
+def wait_for(what, condition, timeout_s=TIMEOUT_S):
     """Returns the first true result of the condition. A refused or closed connection counts as false."""
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline:
         with contextlib.suppress(ConnectionError):
             if result := condition():
                 return result
         time.sleep(0.02)
-    raise AssertionError(f"waited {TIMEOUT_S} s in vain for {what}")
+    raise AssertionError(f"waited {timeout_s} s in vain for {what}")
 
 
 def enter_namespace(kind):
