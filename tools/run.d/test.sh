@@ -11,7 +11,7 @@
 #      the Redis port, whose histories Porcupine checks; the Python example of docs/clients.md
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
 #      ThreadSanitizer
-# --all also adds, for releases and large changes (about three hours in all on 2 cores; needs Debian's libraries):
+# --all also adds, for releases and large changes (about six hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow, which docs/testing.md lists; the other examples of docs/clients.md; ./run shop;
 #      ./run soak with 1,000 further seeds, and with 10,000 of the fail-over without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
@@ -48,7 +48,7 @@ case $scope in
     shift
     ;;
   --all)
-    tests="lint, all tests and demo: about three hours"
+    tests="lint, all tests and demo: about six hours"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
     packages+=(playground package image release fuzz)
     shift
