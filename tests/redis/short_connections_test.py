@@ -42,8 +42,11 @@ def socket_of(client, primary):
 
 
 def leave_idle_tunnels(test, replica, count):
-    clients = [test.connect(replica) for _ in range(count)]
-    test.assertEqual({client.call("PING") for client in clients}, {"PONG"})
+    clients = []
+    # One at a time: until a tunnel is open, it counts as a connection of the primary's main port, which may allow few.
+    for _ in range(count):
+        clients.append(test.connect(replica))
+        test.assertEqual(clients[-1].call("PING"), "PONG")
     for client in clients:
         half_close(client)
 
