@@ -15,6 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/clock.h"
 #include "services/common/resources.h"
+#include "services/server/log_relay.h"
 
 namespace lamppost {
 namespace {
@@ -103,6 +104,8 @@ MetricFamilies ProcessMetrics::Collect() const {
   AddStat(ticks_per_second_, &families);
   AddGauge(&families, "process_start_time_seconds", "Start of the process, in Unix time.",
            start_unix_seconds_);
+  AddCounter(&families, "lamppost_log_dropped_lines_total",
+             "Lines dropped because the log was not read in time.", static_cast<double>(DroppedLogLines()));
   return families;
 }
 

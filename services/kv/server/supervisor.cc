@@ -29,6 +29,7 @@
 #include "services/kv/server/settings.h"
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
+#include "services/server/log_relay.h"
 #include "services/server/server_flags.h"
 #include "services/storage/damaged_store.h"
 #include "services/storage/data_directory.h"
@@ -421,6 +422,7 @@ int RunServer(int argc, char** argv) {
   const auto& settings = std::get<Settings>(parsed);
   SignalWaiter signals;  // Before any thread starts.
   SetLogOptions(settings.log);
+  StartLogRelay(settings.log.format);
   SendLibraryMessagesToLog();
   for (const std::string& warning : settings.warnings) Log(LogLevel::kWarn, warning);
   ServiceNotices notices;

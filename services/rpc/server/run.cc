@@ -18,6 +18,7 @@
 #include "services/rpc/server/store_watch.h"
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
+#include "services/server/log_relay.h"
 #include "services/server/server_flags.h"
 
 namespace lamppost::rpc {
@@ -77,6 +78,7 @@ int RunServer(int argc, char** argv) {
   // Also before any thread starts.
   absl::StatusOr<Launcher> launcher = Launcher::Fork();
   if (!launcher.ok()) return CannotStart(launcher.status());
+  StartLogRelay(settings.log.format);
   SendLibraryMessagesToLog();
   for (const std::string& warning : settings.warnings) Log(LogLevel::kWarn, warning);
   return Serve(settings, *std::move(launcher), &signals);
