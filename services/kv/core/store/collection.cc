@@ -1,5 +1,7 @@
 #include "services/kv/core/store/collection.h"
 
+#include <xxhash.h>
+
 #include <algorithm>
 #include <deque>
 #include <utility>
@@ -22,6 +24,10 @@ constexpr size_t kStepsForASeek = 2 * Transaction::kStepsForALookup;
 // but together no more than the whole index.
 constexpr uint64_t kPageBytesForAChange = 4096;
 constexpr uint64_t kPageBytesForAnElement = 384;
+
+uint64_t HashOfElement(absl::string_view name) {
+  return XXH3_64bits(name.data(), name.size());
+}
 
 }  // namespace
 
@@ -106,8 +112,9 @@ Value Collection::ValueOf(const IndexEntry& entry) const {
                 ? changed->second.value.value_or(Value())
                 : transaction_->ReadElement(EncodeElementKey({key_, kind_, entry.name}));
   }
-  ++read_values_;
-  read_bytes_ += entry.name.size() + value.bytes.size();
+  const bool may_be_taken = kind_ == Value::Kind::kList && transaction_->table_ != nullptr;
+  if (may_be_taken && read_elements_.insert(HashOfElement(entry.name)).second)
+    read_bytes_ += entry.name.size() + value.bytes.size();
   transaction_->NoteProgress(value.bytes.size() / Transaction::kBytesInAStep);
   return value;
 }
@@ -236,16 +243,18 @@ void Collection::SetStream(const StreamState& stream) {
 // A tombstone costs at most as much as a new element, because the undo log copies the record that it
 // replaces. Half of the remaining memory stays free for the rest of the transaction.
 bool Collection::Take() {
-  if (kind_ != Value::Kind::kList || read_values_ < std::max(stored_size_, size_)) return false;
+  if (kind_ != Value::Kind::kList || read_elements_.size() < std::max(stored_size_, size_)) return false;
   const uint64_t bytes = size_ * (VersionMemoryBytes(key_.size(), 0) + kPageBytesForAnElement) +
                          VersionMemoryBytes(0, read_bytes_);
   const uint64_t bytes_max = transaction_->memory_bytes_max();
   if (size_ > 0 && bytes > (bytes_max - std::min(transaction_->memory_bytes(), bytes_max)) / 2) return false;
   std::vector<std::string> names;
   Walk([&](const Element& element) {
+    if (!read_elements_.contains(HashOfElement(element.name()))) return false;
     names.emplace_back(element.name());
     return true;
   });
+  if (names.size() < size_) return false;
   for (const std::string& name : names) Remove(name);
   is_taken_ |= !names.empty();
   return true;

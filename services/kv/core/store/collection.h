@@ -20,6 +20,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -135,8 +136,9 @@ class Collection {
   mutable std::optional<CollectionIndex> own_index_;
   mutable bool indexes_changes_ = false;  // own_index_ has all changes.
   uint64_t size_ = 0;
-  uint64_t stored_size_ = 0;           // Before the transaction.
-  mutable uint64_t read_values_ = 0;   // The values that the transaction has read, with repetitions.
+  uint64_t stored_size_ = 0;  // Before the transaction.
+  // For Take: a hash of the name of each element of a list whose value the transaction has read.
+  mutable absl::flat_hash_set<uint64_t> read_elements_;
   mutable uint64_t read_bytes_ = 0;    // Of these values and their names.
   uint64_t uncounted_page_bytes_ = 0;  // The estimated memory of the pages that no change has paid for.
   std::map<std::string, Change, std::less<>> changes_;

@@ -118,6 +118,14 @@ TEST_F(TakeTest, NeedsAllElementsToBeRead) {
   EXPECT_EQ(RemainingAfter([](Transaction* t) { ReadJobs(t, 99); }), 0u);
 }
 
+TEST_F(TakeTest, CountsAnElementOnceHoweverOftenItIsRead) {
+  const Steps read_half_twice = [](Transaction* t) {
+    ReadJobs(t, 50);
+    ReadJobs(t, 50);
+  };
+  EXPECT_EQ(RemainingAfter(read_half_twice), 0u);
+}
+
 TEST_F(TakeTest, BecomesADeletionIfTheTombstonesDoNotFit) {
   const Steps read_with_little_memory = [](Transaction* t) {
     t->set_memory_bytes_max(50 * VersionMemoryBytes(0, 0));
