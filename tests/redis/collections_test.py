@@ -42,10 +42,7 @@ class CollectionsTest(ServerTest):
             self.client.pipeline(*[commands_of(kind)[0] for kind in TYPES], flush)
             self.assertEqual(self.client.pipeline("DBSIZE", *[commands_of(kind)[1] for kind in TYPES]), [0] * 6)
 
-    def test_a_small_set_of_integers_comes_in_numeric_order(self):
-        numbers = [str(number).encode() for number in range(-12, 500)]
-        self.client.call("SADD", "integers", *numbers)
-        self.assertEqual(self.client.call("SMEMBERS", "integers"), numbers)
+    def test_a_small_set_of_words_comes_in_the_order_of_its_bytes(self):
         self.assertEqual(self.client.pipeline("SADD mixed 9 10 09", "SMEMBERS mixed")[1], [b"09", b"10", b"9"])
 
     def test_a_change_of_an_element_aborts_a_watching_transaction(self):

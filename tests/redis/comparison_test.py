@@ -203,8 +203,7 @@ class ComparisonTest(ServerTest):
         return self.start_node("--durability", "interval")
 
     def setUp(self):
-        # Redis then ends a blocked command in time, and trims streams in steps of 100 entries of any size.
-        redis = Redis("--hz", "500", "--stream-node-max-bytes", "0")
+        redis = Redis("--hz", "500")  # Redis then ends a blocked command in time.
         self.servers = [self.launch(redis), self.start_compared_node()]
         self.servers[0].wait_until_ready()
         self.is_redis_7_0 = b"redis_version:7.0." in self.servers[0].call("INFO", "server")
@@ -228,6 +227,18 @@ class ComparisonTest(ServerTest):
 
     def test_random_commands_with_resp3(self):
         self.compare_random_commands(3)
+
+    def test_info_has_the_fields_that_dashboards_read_in_the_formats_of_redis(self):
+        formats = {rb"\d+": "uptime_in_days server_time_usec connected_clients blocked_clients used_memory "
+                            "used_memory_peak total_system_memory maxmemory",
+                   rb"\d+\.\d\d[KMGT]": "used_memory_human used_memory_peak_human total_system_memory_human",
+                   rb"0B": "maxmemory_human", rb"\d+\.\d\d%": "used_memory_peak_perc",
+                   rb"\d+\.\d\d": "mem_fragmentation_ratio", rb"Linux \S+ \S+": "os"}
+        for server in self.servers:
+            info = server.call("INFO")
+            for pattern, names in formats.items():
+                for name in names.split():
+                    self.assertRegex(info, rb"\n%s:%s\r" % (name.encode(), pattern))
 
     def test_malformed_requests_get_the_same_error_and_end_the_connection(self):
         only_7_0 = [b'GET "a"b\r\n'] if self.is_redis_7_0 else []  # Valkey accepts text after a quote.

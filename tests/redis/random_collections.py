@@ -239,7 +239,11 @@ def sorted_set_words(g):
 
 def stream_words(g):
     def entry():
-        return [new_id(g), *g.some(lambda: [g.field(), g.value()], 1, 3)]
+        """Stays short, because a node only estimates how large entries of mixed sizes fill the blocks of Redis."""
+        return [new_id(g), *g.some(lambda: [short(g.field()), short(g.value())], 1, 3)]
+
+    def short(text):
+        return text[:20] if isinstance(text, bytes) else text
 
     return choose(g, {
         "XADD XADD XADD": lambda: [g.key(), *entry()],

@@ -64,16 +64,18 @@ class CursorTest(ServerTest):
         for (words, (cursor, found)), expected in zip(begun, ([*keys, b"set"], keys)):
             self.assertCountEqual(found + self.scan([node.call], words, cursor), expected)
 
-    def test_a_cursor_that_a_node_cannot_place_is_an_error(self):
+    def test_a_node_that_cannot_place_a_cursor_misses_no_key(self):
         client, stranger = self.connect(self.start_node()), self.connect(self.start_node())
         keys = fill(client, 30)
-        fill(stranger, 5)
         cursor, found = client.call("SCAN", 0)
-        for reply in stranger.call("SCAN", cursor), client.call("SCAN", 17), client.call("SCAN", 2**64 - 1):
-            self.assert_error(reply, "ERR invalid cursor")
         client.call("DEL", keys.pop(len(found)))
         self.assertEqual(found + self.scan([client.call], ["SCAN"], cursor), keys)
-        self.assert_error(client.pipeline("SELECT 1", ("SCAN", cursor))[1], "ERR invalid cursor")
+        # As after a fail-over, once the first page and the key of the cursor are deleted and collected.
+        rest = keys[len(found):]
+        for database in 0, 1:
+            stranger.pipeline(("SELECT", database), *[("SET", key, 1) for key in rest])
+            for unknown in cursor, 17, 2**64 - 1:
+                self.assertEqual(self.scan([stranger.call], ["SCAN"], unknown), rest)
 
 
 class TurnTest(ServerTest):

@@ -47,6 +47,10 @@ return {loadstring('return ARGV[2]')(), unpack({1, 2, 3}, 2)}
 local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 9) table.insert(t, 7) table.remove(t, 2) return t
 local t = {1, 2} table.insert(t, 5, 5) table.insert(t, 0, 0) return {t[0], t[1] or 'nil', t[2], t[3], (pcall(table.insert, t))}
 local t = {1, 2, 3} return {table.remove(t), table.remove(t, 1), select('#', table.remove(t, 2)), t, table.remove({})}
+local r = {} for k, v in pairs({5, 6, 7}) do r[#r + 1] = {k, v} end for k in pairs({}) do r = k end return {r, (pcall(pairs))}
+local t, n = {a=1, b=1, c=1}, 0 for k in pairs(t) do n = n + 1 t.a, t.b, t.c = nil end return n
+local t, n = {a=1, b=1, c=1}, 0 for k, v in pairs(t) do n = n + v for j in pairs(t) do t[j] = 10 end end return n
+local t = {[true]=false} local step, state, key = pairs(t) return {{step(state, key)}, step(state, true) == nil}
 return {'a\.b\x41', math.mod(7, 4), table.move == nil, ('abc'):rep(5, '-'), ('a'):rep(-1)}
 return {('ab'):rep(2), (''):rep(3), table.maxn({[7]=1}), string.format('%5.2f %q', 1.5, 'a\n')}
 return cjson.encode({1, 'a/"\n\1\127\255', true, cjson.null, {}, {a={}}, 0.1, 2^53, {[1]=1, [3]=3}, {[0]=1}})
@@ -161,6 +165,13 @@ class ComparisonTest(ServerTest):
         """Redis 8 writes 0.1 and 100000000000000000."""
         script = "redis.call('mset', 'a', 0.1, 'b', 1e17) return redis.call('mget', 'a', 'b')"
         self.assertEqual(self.clients[0].call("EVAL", script, 0), [b"0.10000000000000001", b"1e+17"])
+
+    def test_pairs_has_the_same_order_in_each_run(self):
+        """So does Redis, but its order is another one."""
+        names = [b"name%03d" % i for i in range(100)]
+        script = """local t, r = {}, {} for _, k in ipairs(ARGV) do t[k] = 1 end
+                    for k in pairs(t) do r[#r + 1] = k end return r"""
+        self.assertEqual(self.clients[0].call("EVAL", script, 0, *reversed(names)), names)
 
     def test_random_patterns(self):
         choose = random.Random(1)

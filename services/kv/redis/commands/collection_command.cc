@@ -94,7 +94,33 @@ void ReplyRandom(const Call& call, const Collection& collection, int64_t count, 
                  with_values);
 }
 
+// Whether Redis 7.0 with its default settings would keep these elements in one piece.
+bool IsInOnePiece(const Collection& collection) {
+  constexpr uint64_t kSortedSetSizeMax = 128;
+  constexpr size_t kWordBytesMax = 64;
+  const Kind kind = collection.kind();
+  if (collection.size() > (kind == Kind::kSortedSet ? kSortedSetSizeMax : kSmallSizeMax)) return false;
+  bool fits = true;
+  collection.Walk([&](const Element& element) {
+    const std::string name = ClientName(kind, element.name());
+    fits = kind == Kind::kSet ? ParseInteger(name).has_value() : name.size() <= kWordBytesMax;
+    if (fits && kind == Kind::kMap) fits = element.value().bytes.size() <= kWordBytesMax;
+    return fits;
+  });
+  return fits;
+}
+
 }  // namespace
+
+void SortSmall(Kind kind, NamedParts* elements) {
+  const auto integer_of = [](const auto& element) { return ParseInteger(element.first); };
+  const auto is_integer = [&](const auto& element) { return integer_of(element).has_value(); };
+  if (kind == Kind::kSet && std::ranges::all_of(*elements, is_integer)) {
+    std::ranges::sort(*elements, {}, integer_of);
+  } else {
+    std::ranges::sort(*elements);
+  }
+}
 
 uint64_t RandomBelow(uint64_t end) {
   return std::uniform_int_distribution<uint64_t>(0, end - 1)(Generator());
@@ -187,7 +213,8 @@ void RandomElements(const Call& call, Kind kind) {
 }
 
 // The cursor is a position (PositionOf), so a step does not end between two names with the same one. As in
-// Redis, a small collection comes in one step, whatever the cursor and COUNT.
+// Redis, a collection in one piece comes in one step, whatever the COUNT. A scan that has begun goes on in
+// steps, so that it repeats nothing when the collection shrinks.
 void ScanElements(const Call& call, Kind kind) {
   constexpr size_t kStepBytesMax = size_t{1} << 20;
   const std::optional<uint64_t> cursor = ParseCursor(call, 2);
@@ -196,9 +223,9 @@ void ScanElements(const Call& call, Kind kind) {
   if (collection == nullptr) return;
   const std::optional<ScanOptions> options = collection->Exists() ? ParseScanOptions(call, 2) : ScanOptions();
   if (!options) return;
-  const bool is_small = collection->size() <= kSmallSizeMax;
+  const bool is_small = *cursor == 0 && IsInOnePiece(*collection);
   NameFilter filter(call, options->pattern);
-  std::vector<std::pair<std::string, std::string>> matches;  // Names, and their part of the reply.
+  NamedParts matches;  // Names, and their part of the reply.
   size_t bytes = 0;
   size_t visits = 0;
   uint64_t position = 0;
@@ -222,9 +249,9 @@ void ScanElements(const Call& call, Kind kind) {
   if (is_small && kind == Kind::kSortedSet) {
     collection->Walk(Order::kByScore, {}, Direction::kForward, visit);
   } else {
-    collection->Walk(Order::kNatural, {PositionKey(is_small ? 0 : *cursor), ""}, Direction::kForward, visit);
+    collection->Walk(Order::kNatural, {PositionKey(*cursor), ""}, Direction::kForward, visit);
   }
-  if (is_small && kind != Kind::kSortedSet) std::ranges::sort(matches);
+  if (is_small && kind != Kind::kSortedSet) SortSmall(kind, &matches);
   std::string elements;
   for (const auto& [name, part] : matches) elements += part;
   call.reply.Array(2);

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/string_view.h"
@@ -17,8 +18,15 @@
 
 namespace lamppost::kv::redis {
 
-// Up to this size, Redis keeps a collection in one piece, which some replies show.
-inline constexpr uint64_t kSmallSizeMax = 128;
+// Redis keeps a small collection in one piece, which some replies show. This is the largest size of such a
+// hash or set.
+inline constexpr uint64_t kSmallSizeMax = 512;
+
+// Names as clients see them, each with any further text.
+using NamedParts = std::vector<std::pair<std::string, std::string>>;
+// Sorts the elements of a small hash or set by their names, which people find easier to read. A set of
+// integers gets the numeric order, as in Redis.
+void SortSmall(Value::Kind kind, NamedParts* elements);
 
 // Returns the collection that an argument names, as Transaction::Open does. The error is WRONGTYPE.
 Collection* Open(const Call& call, size_t key_index, Value::Kind kind);

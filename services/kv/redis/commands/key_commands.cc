@@ -208,7 +208,8 @@ void Keys(const Call& call) {
   call.reply.Error("ERR too many keys match for one reply; use SCAN");
 }
 
-// Sets ScanState::position to the key of the cursor. Returns false after a pause or an error.
+// Sets ScanState::position to the key of the cursor. If that key is gone, the scan starts over, because SCAN
+// may repeat keys but must not miss any. Returns false after a pause.
 bool FindCursor(const Call& call, uint64_t cursor) {
   ScanState& scan = call.scan;
   if (cursor == 0 || !scan.position.empty()) return true;
@@ -221,9 +222,8 @@ bool FindCursor(const Call& call, uint64_t cursor) {
   call.transaction.Fail(scan.search->Continue(*call.turn.store, may_continue));
   scan.position = scan.search->key();
   scan.is_paused = !scan.search->IsOver();
-  if (!scan.is_paused && scan.position.empty())
-    call.reply.Error("ERR invalid cursor: this node does not have its key; start again with cursor 0");
-  return !scan.position.empty();
+  if (!scan.is_paused && scan.position.empty()) scan.position = KeysOfDatabase(call.database).start;
+  return !scan.is_paused;
 }
 
 void Scan(const Call& call) {

@@ -124,15 +124,10 @@ void HStrLen(const Call& call, Collection* hash) {
 
 enum class Parts { kNames, kValues, kBoth };
 
-// A small collection comes in the order of its names, which people find easier to read. A small set of
-// integers comes in numeric order, as in Redis.
 template <void (Reply::*kHeader)(size_t), Parts kParts>
 void ReadAll(const Call& call, Collection* collection) {
-  constexpr uint64_t kSmallSetSizeMax = 512;
-  const bool is_set = collection->kind() == Kind::kSet;
-  const uint64_t sorted_max = is_set ? kSmallSetSizeMax : kSmallSizeMax;
   (call.reply.*kHeader)(collection->size());
-  std::vector<std::pair<std::string, std::string>> fields;
+  NamedParts fields;
   const auto flush = [&] {
     for (const auto& [name, bytes] : fields) {
       if (kParts != Parts::kValues) call.reply.Bulk(name);
@@ -140,11 +135,11 @@ void ReadAll(const Call& call, Collection* collection) {
     }
     fields.clear();
   };
-  fields.reserve(std::min(collection->size(), sorted_max));
+  fields.reserve(std::min(collection->size(), kSmallSizeMax));
   collection->Walk([&](const Element& element) {
     fields.emplace_back(ParseStoredField(element.name()),
                         kParts == Parts::kNames ? "" : element.value().bytes);
-    if (collection->size() > sorted_max) {
+    if (collection->size() > kSmallSizeMax) {
       flush();
     } else {
       call.Keep(fields.back().first);
@@ -152,13 +147,7 @@ void ReadAll(const Call& call, Collection* collection) {
     }
     return !call.reply.IsTooLarge();
   });
-  const auto integer_of = [](const auto& field) { return ParseInteger(field.first); };
-  if (is_set &&
-      std::ranges::all_of(fields, [&](const auto& field) { return integer_of(field).has_value(); })) {
-    std::ranges::sort(fields, {}, integer_of);
-  } else {
-    std::ranges::sort(fields);
-  }
+  SortSmall(collection->kind(), &fields);
   flush();
 }
 
@@ -223,7 +212,14 @@ void ReplyCombined(const Call& call) {
   const std::optional<std::set<std::string>> members = Combine(call, kAlgebra, {1, call.request.size() - 1});
   if (!members) return;
   call.reply.Set(members->size());
-  for (const std::string& name : *members) call.reply.Bulk(ParseStoredField(name));
+  if (members->size() > kSmallSizeMax) {
+    for (const std::string& name : *members) call.reply.Bulk(ParseStoredField(name));
+    return;
+  }
+  NamedParts sorted;
+  for (const std::string& name : *members) call.Keep(sorted.emplace_back(ParseStoredField(name), "").first);
+  SortSmall(Kind::kSet, &sorted);
+  for (const auto& member : sorted) call.reply.Bulk(member.first);
 }
 
 template <Algebra kAlgebra>

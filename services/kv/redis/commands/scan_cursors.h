@@ -8,7 +8,7 @@
 // | has returned the cursor recently               | in its memory                                       |
 // | has returned an earlier cursor of the scan     | in the store, shortly behind the key of that cursor |
 // | does not know the scan                         | in the store, by reading up to all keys once        |
-// | has neither the key nor its tombstone any more | only in its memory; otherwise SCAN fails            |
+// | has neither the key nor its tombstone any more | only in its memory; otherwise the scan starts over  |
 #ifndef LAMPPOST_SERVICES_KV_REDIS_COMMANDS_SCAN_CURSORS_H_
 #define LAMPPOST_SERVICES_KV_REDIS_COMMANDS_SCAN_CURSORS_H_
 

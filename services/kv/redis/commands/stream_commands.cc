@@ -21,8 +21,9 @@ using Id = absl::uint128;
 
 constexpr Value::Kind kStream = Value::Kind::kStream;
 constexpr Id kIdMax = absl::Uint128Max();
-// Redis keeps a stream in blocks of this size, which some replies show.
+// Redis keeps a stream in blocks of at most this size, which some replies show.
 constexpr uint64_t kBlockEntries = 100;
+constexpr uint64_t kBlockBytes = 4096;
 
 std::string IdText(Id id) {
   return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
@@ -146,13 +147,32 @@ std::optional<StreamOptions> ParseStreamOptions(const Call& call, bool is_xadd) 
   return options;
 }
 
+// Returns how many entries with these fields and values fill a block of Redis. A node stores no blocks, and
+// measuring them would slow each XADD. So one entry stands for all.
+//
+// Redis stores the fields once for each block, and counts them again when it checks whether an entry fits.
+template <typename Words>
+uint64_t EntriesInABlock(const Words& words) {
+  constexpr uint64_t kHeaderBytes = 8;  // Of a block, and of an entry.
+  constexpr uint64_t kBytesForAValue = 3;
+  uint64_t shared_bytes = kHeaderBytes;
+  uint64_t entry_bytes = kHeaderBytes;
+  for (size_t i = 0; i + 1 < words.size(); i += 2) {
+    shared_bytes += 2 * words[i].size();
+    entry_bytes += kBytesForAValue + words[i + 1].size();
+  }
+  const uint64_t free_bytes = kBlockBytes - std::min(shared_bytes, kBlockBytes);
+  return std::clamp<uint64_t>(free_bytes / entry_bytes, 1, kBlockEntries);
+}
+
 // Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream.
-int64_t TrimStream(const Call& call, Collection* stream, const StreamOptions& options) {
+int64_t TrimStream(const Call& call, Collection* stream, const StreamOptions& options,
+                   uint64_t block_entries) {
   constexpr uint64_t kDefaultLimit = 100 * kBlockEntries;
   const uint64_t removed_before = std::max(stream->stream().entries_added, stream->size()) - stream->size();
   const auto in_blocks = [&](uint64_t count) {
     if (!options.is_approximate || count == stream->size()) return count;
-    return count - std::min(count, (removed_before + count) % kBlockEntries);
+    return count - std::min(count, (removed_before + count) % block_entries);
   };
   uint64_t count = stream->size() - std::min(stream->size(), options.size_max.value_or(0));
   if (options.is_approximate && options.limit != 0)
@@ -198,15 +218,18 @@ void XAdd(const Call& call) {
   stream->SetStream(state);
   const auto fields = absl::MakeConstSpan(call.request).subspan(options->id_index + 1);
   stream->Put(StreamEntryName(id), {Value::Kind::kData, EncodeStreamEntry(fields)});
-  if (options->Trims()) TrimStream(call, stream, *options);
+  if (options->Trims()) TrimStream(call, stream, *options, EntriesInABlock(fields));
   call.reply.Bulk(IdText(id));
 }
 
 void XTrim(const Call& call) {
   const std::optional<StreamOptions> options = ParseStreamOptions(call, /*is_xadd=*/false);
   if (!options) return;
-  if (Collection* const stream = Open(call, 1, kStream))
-    call.reply.Integer(TrimStream(call, stream, *options));
+  Collection* const stream = Open(call, 1, kStream);
+  if (stream == nullptr) return;
+  const StreamEntries oldest = ReadEntries(call, *stream, 0, kIdMax, Direction::kForward, 1);
+  if (oldest.empty()) return call.reply.Integer(0);
+  call.reply.Integer(TrimStream(call, stream, *options, EntriesInABlock(DecodeStreamEntry(oldest[0].bytes))));
 }
 
 void XDel(const Call& call, Collection* stream) {

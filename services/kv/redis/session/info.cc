@@ -1,6 +1,7 @@
 #include "services/kv/redis/session/info.h"
 
 #include <sys/resource.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -12,6 +13,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/resources.h"
 #include "services/common/version.h"
@@ -24,23 +26,40 @@ namespace {
 
 std::string ServerLines(const Hub& hub) {
   const uint64_t seconds = (MonotonicMs() - hub.statistics.started_ms) / 1000;
+  utsname system = {};
+  uname(&system);
   return absl::StrFormat(
-      "redis_version:%s\nredis_mode:standalone\narch_bits:64\nprocess_id:%d\nrun_id:%040x\ntcp_port:%d\n"
-      "uptime_in_seconds:%d\nuptime_in_days:%d\n",
-      kRedisVersion, getpid(), hub.statistics.run_id, hub.statistics.tcp_port.load(), seconds,
-      seconds / (24 * 3600));
+      "redis_version:%s\nredis_mode:standalone\nos:%s %s %s\narch_bits:64\nprocess_id:%d\nrun_id:%040x\n"
+      "tcp_port:%d\nserver_time_usec:%d\nuptime_in_seconds:%d\nuptime_in_days:%d\n",
+      kRedisVersion, system.sysname, system.release, system.machine, getpid(), hub.statistics.run_id,
+      hub.statistics.tcp_port.load(), absl::ToUnixMicros(absl::Now()), seconds, seconds / (24 * 3600));
 }
 
+// Such as "0B" or "1.50M".
+std::string HumanBytes(uint64_t bytes) {
+  if (bytes < 1024) return absl::StrCat(bytes, "B");
+  absl::string_view units = "KMGTPE";
+  double number = static_cast<double>(bytes) / 1024;
+  for (; number >= 1024; number /= 1024) units.remove_prefix(1);
+  return absl::StrFormat("%.2f%c", number, units[0]);
+}
+
+// All resident memory counts as used, so none counts as fragmented.
 std::string MemoryLines(const rusage& usage) {
   const uint64_t resident_bytes = ResidentBytes();
   const uint64_t peak_bytes = std::max<uint64_t>(resident_bytes, usage.ru_maxrss * 1024);
+  const uint64_t host_bytes = sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
   std::string lines;
   for (const auto& [name, bytes] : {std::pair("used_memory", resident_bytes),
                                     {"used_memory_rss", resident_bytes},
-                                    {"used_memory_peak", peak_bytes}})
-    absl::StrAppendFormat(&lines, "%s:%d\n%s_human:%.2fM\n", name, bytes, name,
-                          static_cast<double>(bytes) / (1 << 20));
-  return lines + "maxmemory:0\nmaxmemory_policy:noeviction\n";
+                                    {"used_memory_peak", peak_bytes},
+                                    {"total_system_memory", host_bytes},
+                                    {"maxmemory", 0}})
+    absl::StrAppend(&lines, name, ":", bytes, "\n", name, "_human:", HumanBytes(bytes), "\n");
+  return lines +
+         absl::StrFormat(
+             "used_memory_peak_perc:%.2f%%\nmaxmemory_policy:noeviction\nmem_fragmentation_ratio:1.00\n",
+             100 * static_cast<double>(resident_bytes) / static_cast<double>(peak_bytes));
 }
 
 std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
