@@ -268,36 +268,47 @@ struct Inspection {
   }
 };
 
-// Authorises the caller, parses the request, admits its counter, and continues with
-// handle(std::unique_ptr<RawCall<Request, Response>>), on this thread or on that of CallContext::ReserveFn.
-template <typename Request, typename Response, typename Handle, typename CounterOf = ClockCounter>
-grpc::ServerUnaryReactor* BeginCall(CallContext* call_context, grpc::CallbackServerContext* context,
-                                    const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
-                                    Handle handle, CounterOf counter_of = {}) {
+// The first half of BeginCall: authorises the caller, and continues with
+// proceed(std::unique_ptr<RawCall<Request, Response>>). The request is not parsed yet.
+template <typename Request, typename Response, typename Proceed>
+grpc::ServerUnaryReactor* OpenCall(CallContext* call_context, grpc::CallbackServerContext* context,
+                                   const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
+                                   const Proceed& proceed) {
   using Call = RawCall<Request, Response>;
   absl::Status status = call_context->Authorize(*context, right);
   grpc::ServerUnaryReactor* const reactor =
       status.ok() ? call_context->CountingReactor(context) : context->DefaultReactor();
   auto call = std::make_unique<Call>(call_context, context, reactor, in, out);
   if (status.ok()) status = call_context->CheckReader(*context);
-  if (status.ok()) status = call->Parse();
-  if (!status.ok()) {
-    Call::Fail(std::move(call), status);
-    return reactor;
-  }
+  status.ok() ? proceed(std::move(call)) : Call::Fail(std::move(call), status);
+  return reactor;
+}
+
+// The second half of BeginCall, for any thread.
+template <typename Request, typename Response, typename Handle, typename CounterOf>
+void AdmitCall(CallContext* call_context, std::unique_ptr<RawCall<Request, Response>> call,
+               const Handle& handle, CounterOf counter_of) {
+  using Call = RawCall<Request, Response>;
+  if (absl::Status status = call->Parse(); !status.ok()) return Call::Fail(std::move(call), status);
   const std::optional<uint64_t> counter = counter_of(call->request());
   if (counter) call->MarkAsEvent();
-  if (!counter || call_context->AdmitNow({Request::descriptor(), *counter})) {
-    handle(std::move(call));
-    return reactor;
-  }
+  if (!counter || call_context->AdmitNow({Request::descriptor(), *counter})) return handle(std::move(call));
   // std::function must be copyable, so the call travels as a raw pointer. One of the two callbacks takes
   // ownership.
   Call* const owned = call.release();
   call_context->Admit(
       {Request::descriptor(), *counter}, [owned, handle](uint64_t) { handle(std::unique_ptr<Call>(owned)); },
       [owned](const absl::Status& status) { Call::Fail(std::unique_ptr<Call>(owned), status); });
-  return reactor;
+}
+
+// Authorises the caller, parses the request, admits its counter, and continues with
+// handle(std::unique_ptr<RawCall<Request, Response>>), on this thread or on that of CallContext::ReserveFn.
+template <typename Request, typename Response, typename Handle, typename CounterOf = ClockCounter>
+grpc::ServerUnaryReactor* BeginCall(CallContext* call_context, grpc::CallbackServerContext* context,
+                                    const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
+                                    Handle handle, CounterOf counter_of = {}) {
+  const auto admit = [&](auto call) { AdmitCall(call_context, std::move(call), handle, counter_of); };
+  return OpenCall<Request, Response>(call_context, context, in, out, right, admit);
 }
 
 }  // namespace lamppost

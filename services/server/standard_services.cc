@@ -9,6 +9,7 @@
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
 #include "services/security/gate.h"
+#include "services/server/message_bytes.h"
 #include "services/server/stream.h"
 
 namespace lamppost {
@@ -19,11 +20,22 @@ using grpc::health::v1::HealthCheckResponse;
 
 constexpr int64_t kRetryDelayMs = 1000;
 
-grpc::Status CheckName(const std::string& service) {
-  if (service.size() <= HealthService::kServiceNameBytesMax) return grpc::Status::OK;
-  return ToGrpcStatus(InvalidInput(
+// Returns the name of the service in a request.
+absl::StatusOr<std::string> ReadName(const grpc::ByteBuffer& bytes) {
+  if (bytes.Length() <= 2 * HealthService::kServiceNameBytesMax) {
+    HealthCheckRequest request;
+    if (absl::Status status = ParseMessage(bytes, &request); !status.ok()) return status;
+    if (request.service().size() <= HealthService::kServiceNameBytesMax) return request.service();
+  }
+  return InvalidInput(
       reasons::kServiceNameTooLong,
-      absl::StrCat("the name of the service exceeds ", HealthService::kServiceNameBytesMax, " bytes")));
+      absl::StrCat("the name of the service exceeds ", HealthService::kServiceNameBytesMax, " bytes"));
+}
+
+grpc::ByteBuffer ResponseWith(HealthCheckResponse::ServingStatus state) {
+  HealthCheckResponse response;
+  response.set_status(state);
+  return MessageBytes(response);
 }
 
 grpc::Status ShuttingDown() {
@@ -36,13 +48,13 @@ grpc::Status TooMany(absl::string_view message) {
                                          message, kRetryDelayMs));
 }
 
-using RefusedWatch = RefusedStream<grpc::ServerWriteReactor<HealthCheckResponse>>;
+using RefusedWatch = RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>;
 
 }  // namespace
 
 // One Watch call. After every event, Continue decides the next step from the wanted state. gRPC runs no
 // reaction inside StartWrite or Finish, so both may be called with the service's mutex held.
-class HealthService::Watcher final : public grpc::ServerWriteReactor<HealthCheckResponse> {
+class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
  public:
   Watcher(HealthService* service, std::string name, std::string host)
       : service_(service), name_(std::move(name)), host_(std::move(host)) {}
@@ -92,7 +104,7 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<HealthCheck
     } else if (wanted_ != sent_) {
       writing_ = true;
       sent_ = wanted_;
-      response_.set_status(*sent_);
+      response_ = ResponseWith(*sent_);
       StartWrite(&response_);
     } else if (end_) {
       finished_ = true;
@@ -103,7 +115,7 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<HealthCheck
   HealthService* const service_;
   const std::string name_;
   const std::string host_;
-  HealthCheckResponse response_;  // Unchanged while writing_.
+  grpc::ByteBuffer response_;  // Unchanged while writing_.
   std::optional<State> wanted_;
   std::optional<State> sent_;
   std::optional<grpc::Status> end_;
@@ -154,26 +166,27 @@ size_t HealthService::watchers() const {
 }
 
 grpc::ServerUnaryReactor* HealthService::Check(grpc::CallbackServerContext* context,
-                                               const HealthCheckRequest* request,
-                                               HealthCheckResponse* response) {
-  grpc::Status status = CheckName(request->service());
+                                               const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
+  const absl::StatusOr<std::string> name = ReadName(*in);
+  absl::Status status = name.status();
   if (status.ok()) {
     absl::MutexLock lock(&mu_);
-    response->set_status(StateOf(request->service()));
-  }
-  if (response->status() == HealthCheckResponse::SERVICE_UNKNOWN) {
-    status = ToGrpcStatus(MakeError(absl::StatusCode::kNotFound, reasons::kServiceUnknown,
-                                    absl::StrCat("unknown service \"", request->service(), "\"")));
+    const State state = StateOf(*name);
+    *out = ResponseWith(state);
+    if (state == HealthCheckResponse::SERVICE_UNKNOWN) {
+      status = MakeError(absl::StatusCode::kNotFound, reasons::kServiceUnknown,
+                         absl::StrCat("unknown service \"", *name, "\""));
+    }
   }
   auto* reactor = context->DefaultReactor();
-  reactor->Finish(status);
+  reactor->Finish(ToGrpcStatus(status));
   return reactor;
 }
 
-grpc::ServerWriteReactor<HealthCheckResponse>* HealthService::Watch(grpc::CallbackServerContext* context,
-                                                                    const HealthCheckRequest* request) {
-  const grpc::Status name_status = CheckName(request->service());
-  if (!name_status.ok()) return new RefusedWatch(name_status);
+grpc::ServerWriteReactor<grpc::ByteBuffer>* HealthService::Watch(grpc::CallbackServerContext* context,
+                                                                 const grpc::ByteBuffer* in) {
+  const absl::StatusOr<std::string> name = ReadName(*in);
+  if (!name.ok()) return new RefusedWatch(ToGrpcStatus(name.status()));
   std::string host = security::HostOfPeer(security::PeerOf(*context));
   absl::MutexLock lock(&mu_);
   if (watchers_.size() >= limits_.watchers_max)
@@ -185,7 +198,7 @@ grpc::ServerWriteReactor<HealthCheckResponse>* HealthService::Watch(grpc::Callba
         TooMany(absl::StrCat("your host already has ", limits_.watchers_of_host_max, " health watches")));
   }
   ++of_host;
-  auto* watcher = new Watcher(this, request->service(), std::move(host));
+  auto* watcher = new Watcher(this, *name, std::move(host));
   watchers_.insert(watcher);
   watcher->Show(StateOf(watcher->name()));
   if (shut_down_) watcher->EndWith(ShuttingDown());

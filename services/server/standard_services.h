@@ -29,7 +29,10 @@ struct HealthLimits {
   size_t watchers_of_host_max = 64;
 };
 
-class HealthService final : public grpc::health::v1::Health::CallbackService {
+// The methods take raw bytes, so that a stranger cannot make the server parse a large request.
+class HealthService final
+    : public grpc::health::v1::Health::WithRawCallbackMethod_Check<
+          grpc::health::v1::Health::WithRawCallbackMethod_Watch<grpc::health::v1::Health::Service>> {
  public:
   static constexpr size_t kServiceNameBytesMax = 256;
 
@@ -52,11 +55,10 @@ class HealthService final : public grpc::health::v1::Health::CallbackService {
 
   // As specified by gRPC: for an unknown service, Check returns NOT_FOUND, and Watch returns SERVICE_UNKNOWN
   // and continues. A slow watcher can miss intermediate states, but never the last one.
-  grpc::ServerUnaryReactor* Check(grpc::CallbackServerContext* context,
-                                  const grpc::health::v1::HealthCheckRequest* request,
-                                  grpc::health::v1::HealthCheckResponse* response) override;
-  grpc::ServerWriteReactor<grpc::health::v1::HealthCheckResponse>* Watch(
-      grpc::CallbackServerContext* context, const grpc::health::v1::HealthCheckRequest* request) override;
+  grpc::ServerUnaryReactor* Check(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
+                                  grpc::ByteBuffer* out) override;
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,
+                                                    const grpc::ByteBuffer* in) override;
 
  private:
   class Watcher;

@@ -209,6 +209,10 @@ void SetRequestLimits(const Settings& settings, ServerOptions* options) {
   const uint64_t bytes = value_bytes + Limits().batch_bytes_max;
   options->message_bytes_max = static_cast<int>(std::max(kMessageBytesMin, bytes));
   options->http_body_bytes_max = std::max<size_t>(options->http_body_bytes_max, bytes / 3 * 4);  // Base64.
+  // gRPC starts all calls that a connection has sent before it reads the next connection. With 1000 calls on
+  // each of 50 connections, the heartbeats would be so late that the primary is deposed.
+  constexpr int kStreamsWithFailoverMax = 100;
+  if (settings.failover) options->streams_per_connection_max = kStreamsWithFailoverMax;
 }
 
 // On Linux, a directory in memory that every process can use.

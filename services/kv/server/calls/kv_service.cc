@@ -1,14 +1,17 @@
 #include "services/kv/server/calls/kv_service.h"
 
 #include <algorithm>
+#include <chrono>
 #include <memory>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/notification.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -29,7 +32,22 @@ namespace {
 using grpc::ServerUnaryReactor;
 using security::Right;
 
-constexpr int64_t kScanRetryDelayMs = 100;
+// The cost of a Get shows only when it runs. After a slow one, all Gets use the queue for a multiple of its
+// time. So slow Gets take only a small share of gRPC's threads.
+constexpr std::chrono::microseconds kSlowGet(500);
+constexpr int kQueueTimeFactor = 20;
+
+// As many as gRPC has for callbacks.
+size_t ReadThreads() {
+  return std::clamp(std::thread::hardware_concurrency() / 2, 2u, 16u);
+}
+
+// Any of these may have changed while the call waited.
+template <typename Call>
+absl::Status CheckAgain(const NodeContext& node_context, const Call& call) {
+  const absl::Status status = node_context.CheckReadable(NeedOf(call.request()));
+  return status.ok() ? call.CheckReader() : status;
+}
 
 // Answers a Get from the key's record, which may be missing. `store` must be a snapshot if it is a header.
 absl::Status AnswerGet(const StoreReader& store, uint64_t unix_ms, const std::optional<RecordView>& record,
@@ -84,6 +102,18 @@ Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerCont
 
 }  // namespace
 
+KvServiceImpl::KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context,
+                             const Store* store, StatusFn status)
+    : limits_(limits),
+      node_context_(node_context),
+      store_(store),
+      status_(std::move(status)),
+      bulks_(limits, node_context, bulk_limits),
+      watches_(node_context, store, &reads_),
+      scans_("scans", kQueuedScansMax, /*threads=*/1),
+      reads_("reads", kQueuedCallsMax, ReadThreads()),
+      statuses_("calls of Status", kQueuedCallsMax, /*threads=*/2) {}
+
 ServerUnaryReactor* KvServiceImpl::Put(Context* context, const Bytes* in, Bytes* out) {
   return HandleWrite<v1::PutRequest, v1::PutResponse>(limits_, node_context_, context, in, out,
                                                       RightToPut(*node_context_, *context, *in));
@@ -119,36 +149,62 @@ ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Byte
                                                           Right::kWrite);
 }
 
-ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes* out) {
-  const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
-    ReadSession session(node_context_->driver()->published());
-    return ReadKey(*store_, node_context_->driver()->data().clock(), request, &session, response);
+template <typename Request, typename Response, typename Then>
+ServerUnaryReactor* KvServiceImpl::BeginRead(Context* context, const Bytes* in, Bytes* out, Then then) {
+  using Call = RawCall<Request, Response>;
+  const auto admit = [this, then](std::unique_ptr<Call> call) {
+    AdmitCall(node_context_, std::move(call), AfterSession<Call>(node_context_, then),
+              ReadCounter<HighestCounter>());
   };
-  return HandleRead<v1::GetRequest, v1::GetResponse>(node_context_, context, in, out, Right::kRead, read);
+  return OpenCall<Request, Response>(
+      node_context_, context, in, out, Right::kRead, [&](std::unique_ptr<Call> call) {
+        if (in->Length() <= kSmallRequestBytesMax) return admit(std::move(call));
+        if (absl::Status status = CheckRequestSize(in->Length(), kReadRequestBytesMax); !status.ok())
+          return Call::Fail(std::move(call), status);
+        reads_.Post(security::PeerOf(*context), std::move(call), admit);
+      });
+}
+
+ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes* out) {
+  const auto run = [this, context,
+                    is_small = in->Length() <= kSmallRequestBytesMax](std::unique_ptr<GetCall> call) {
+    const bool seems_cheap = is_small && RequestMeter::Clock::now() >= gets_queue_until_.load();
+    if (seems_cheap || reads_.IsInTurn()) return RunGet(std::move(call));
+    reads_.Post(security::PeerOf(*context), std::move(call), [this](std::unique_ptr<GetCall> queued) {
+      const absl::Status status = CheckAgain(*node_context_, *queued);
+      status.ok() ? RunGet(std::move(queued)) : GetCall::Fail(std::move(queued), status);
+    });
+  };
+  return BeginRead<v1::GetRequest, v1::GetResponse>(context, in, out, run);
+}
+
+void KvServiceImpl::RunGet(std::unique_ptr<GetCall> call) {
+  const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
+    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+    ReadSession session(node_context_->driver()->published());
+    absl::Status status =
+        ReadKey(*store_, node_context_->driver()->data().clock(), request, &session, response);
+    const RequestMeter::Clock::duration spent = RequestMeter::Clock::now() - began;
+    if (spent >= kSlowGet) {
+      const auto until = began + kQueueTimeFactor * spent;
+      if (until > gets_queue_until_.load()) gets_queue_until_ = until;
+    }
+    return status;
+  };
+  AnswerRead(node_context_, std::move(call), read);
 }
 
 ServerUnaryReactor* KvServiceImpl::Scan(Context* context, const Bytes* in, Bytes* out) {
   const auto queue = [this, context](std::unique_ptr<ScanCall> call) {
-    QueueScan(security::PeerOf(*context), std::move(call));
+    scans_.Post(security::PeerOf(*context), std::move(call),
+                [this](std::unique_ptr<ScanCall> queued) { RunScan(std::move(queued)); });
   };
-  return AwaitSession<v1::ScanRequest, v1::ScanResponse>(node_context_, context, in, out, Right::kRead,
-                                                         queue);
-}
-
-void KvServiceImpl::QueueScan(const std::string& peer, std::unique_ptr<ScanCall> call) {
-  std::optional<std::unique_ptr<ScanCall>> rejected = scans_.Push(peer, std::move(call));
-  if (!rejected) return scanner_.Post([this] { RunScan(scans_.Pop()); });
-  ScanCall::Fail(*std::move(rejected),
-                 MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
-                                    "too many scans are waiting; retry", kScanRetryDelayMs));
+  return BeginRead<v1::ScanRequest, v1::ScanResponse>(context, in, out, queue);
 }
 
 void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
-  // Any of these may have changed while the call waited.
-  absl::Status status = node_context_->CheckReadable(NeedOf(call->request()));
-  if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has gone");
-  if (status.ok()) status = call->CheckReader();
-  if (!status.ok()) return ScanCall::Fail(std::move(call), status);
+  if (absl::Status status = CheckAgain(*node_context_, *call); !status.ok())
+    return ScanCall::Fail(std::move(call), status);
   const auto read = [this](const v1::ScanRequest& request, v1::ScanResponse* response) {
     ReadSession session(node_context_->driver()->published());
     return ScanPage(node_context_->driver()->data().clock().Snapshot(*store_), request, &session, response);
@@ -173,18 +229,32 @@ absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRe
 }
 
 ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Bytes* out) {
-  using Call = RawCall<v1::StatusRequest, v1::StatusResponse>;
-  const auto query = [this](std::unique_ptr<Call> call) {
-    auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
-    const absl::Status refusal = node_context_->driver()->PostQuery(
-        [pending, fill_status = status_(pending->call->request())](const Replica& replica) {
-          fill_status(replica, pending->call->response());
-          Call::Answer(std::move(pending->call));
-        });
-    if (!refusal.ok()) Call::Fail(std::move(pending->call), refusal);
+  const auto run = [this](std::unique_ptr<StatusCall> call) {
+    if (absl::Status status = call->Parse(); !status.ok()) return StatusCall::Fail(std::move(call), status);
+    RunStatus(std::move(call));
   };
-  return BeginCall<v1::StatusRequest, v1::StatusResponse>(node_context_, context, in, out, Right::kRead,
-                                                          query, Inspection());
+  const auto queue = [&](std::unique_ptr<StatusCall> call) {
+    if (absl::Status status = CheckRequestSize(in->Length(), kSmallRequestBytesMax); !status.ok())
+      return StatusCall::Fail(std::move(call), status);
+    statuses_.Post(security::PeerOf(*context), std::move(call), run);
+  };
+  return OpenCall<v1::StatusRequest, v1::StatusResponse>(node_context_, context, in, out, Right::kRead,
+                                                         queue);
+}
+
+// Waits for the driver, so that the driver never has more of these queries than the queue has threads.
+void KvServiceImpl::RunStatus(std::unique_ptr<StatusCall> call) {
+  absl::Status status = ShuttingDown();  // Stays if a stopping driver drops the query.
+  absl::Notification is_over;
+  std::shared_ptr<void> notifier(nullptr, [&](void*) { is_over.Notify(); });
+  const absl::Status refusal = node_context_->driver()->PostQuery(
+      [&, notifier = std::move(notifier), fill_status = status_(call->request())](const Replica& replica) {
+        fill_status(replica, call->response());
+        status = absl::OkStatus();
+      });
+  is_over.WaitForNotification();
+  if (!refusal.ok()) status = refusal;
+  status.ok() ? StatusCall::Answer(std::move(call)) : StatusCall::Fail(std::move(call), status);
 }
 
 namespace {

@@ -1,10 +1,16 @@
-// Implements KvService with gRPC's callback API. Writes go to the driver, and Get reads the store on the
-// calling thread. Scans have a thread of their own, because a page can take a thousand times as long as a
-// Get: on gRPC's few threads, they would delay all other calls. Connections take turns there, page by page.
+// Implements KvService with gRPC's callback API. Writes go to the driver. A reader gets little of gRPC's
+// threads and of the driver, because all costly work waits in a CallQueue:
+//
+// | work                                      | queue     |
+// | a page of a Scan                          | scans_    |
+// | parsing a large Get, Scan or Watch        | reads_    |
+// | any Get, shortly after a Get was slow     | reads_    |
+// | a Status, until the driver has answered   | statuses_ |
 #ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
 
 #include <algorithm>
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -22,13 +28,12 @@
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/server/calls/bulk_write.h"
-#include "services/kv/server/calls/fair_queue.h"
+#include "services/kv/server/calls/call_queue.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/watch.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
-#include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -44,25 +49,20 @@ using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::Wit
 
 class KvServiceImpl : public RawKvService {
  public:
-  // Prepares the answer to a Status call on the call's thread, where it may read the store. The returned
+  // Prepares the answer to a Status call on a thread that may read the store. The returned
   // function fills in the answer on the driver's thread, within a group.
   using StatusFn =
       std::function<std::function<void(const Replica&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
 
-  // Beyond it, the newest scan of the connection with the most gets RESOURCE_EXHAUSTED (OVERLOADED).
+  // The sizes of the queues.
   static constexpr size_t kQueuedScansMax = 1000;
+  static constexpr size_t kQueuedCallsMax = 10'000;
 
   // All must outlive the service.
   KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context, const Store* store,
-                StatusFn status)
-      : limits_(limits),
-        node_context_(node_context),
-        store_(store),
-        status_(std::move(status)),
-        bulks_(limits, node_context, bulk_limits),
-        watches_(node_context, store) {}
+                StatusFn status);
 
   grpc::ServerUnaryReactor* Put(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Get(Context* context, const Bytes* in, Bytes* out) override;
@@ -93,10 +93,16 @@ class KvServiceImpl : public RawKvService {
   }
 
  private:
+  using GetCall = RawCall<v1::GetRequest, v1::GetResponse>;
   using ScanCall = RawCall<v1::ScanRequest, v1::ScanResponse>;
+  using StatusCall = RawCall<v1::StatusRequest, v1::StatusResponse>;
 
-  void QueueScan(const std::string& peer, std::unique_ptr<ScanCall> call);
+  // As AwaitSession, for a user who may only read.
+  template <typename Request, typename Response, typename Then>
+  grpc::ServerUnaryReactor* BeginRead(Context* context, const Bytes* in, Bytes* out, Then then);
+  void RunGet(std::unique_ptr<GetCall> call);
   void RunScan(std::unique_ptr<ScanCall> call);
+  void RunStatus(std::unique_ptr<StatusCall> call);
 
   const Limits limits_;
   NodeContext* const node_context_;
@@ -104,8 +110,11 @@ class KvServiceImpl : public RawKvService {
   const StatusFn status_;
   BulkService bulks_;
   WatchService watches_;
-  FairQueue<std::unique_ptr<ScanCall>> scans_{kQueuedScansMax};
-  WorkerThread scanner_;  // Last, so that it ends first.
+  std::atomic<RequestMeter::Clock::time_point> gets_queue_until_ = RequestMeter::Clock::time_point();
+  // Last, so that they end first.
+  CallQueue scans_;
+  CallQueue reads_;
+  CallQueue statuses_;
 };
 
 // Returns the counter to which a request moves the node's clock: the highest one in its clock and its
@@ -144,27 +153,31 @@ void WaitForSession(NodeContext* node_context, VersionVector session, std::uniqu
       [owned, then](const absl::Status& status) { then(std::unique_ptr<Call>(owned), status); });
 }
 
-// Handles a unary read with an optional session: passes the call to `then`, as
-// std::unique_ptr<RawCall<Request, Response>>, once the node has caught up with the session. Calls `then` on
-// any thread.
-template <typename Request, typename Response, typename Then>
-grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::CallbackServerContext* context,
-                                       const grpc::ByteBuffer* in, grpc::ByteBuffer* out,
-                                       security::Right right, Then then) {
-  using Call = RawCall<Request, Response>;
+// Returns a function that takes a parsed read, and passes it to `then` once the node has caught up with its
+// optional session. It calls `then` on any thread.
+template <typename Call, typename Then>
+auto AfterSession(NodeContext* node_context, Then then) {
   const auto proceed = [node_context, then](std::unique_ptr<Call> call, absl::Status status) {
     if (status.ok()) status = node_context->CheckReadable(NeedOf(call->request()));
     if (status.ok()) status = call->CheckReader();
     if (!status.ok()) return Call::Fail(std::move(call), status);
     then(std::move(call));
   };
-  const auto wait = [node_context, proceed](std::unique_ptr<Call> call) {
+  return [node_context, proceed](std::unique_ptr<Call> call) {
     if (call->request().session().version_vector().empty()) return proceed(std::move(call), absl::OkStatus());
     absl::StatusOr<VersionVector> session = FromProto(call->request().session());
     if (!session.ok()) return Call::Fail(std::move(call), session.status());
     WaitForSession(node_context, *std::move(session), std::move(call), proceed);
   };
-  return BeginCall<Request, Response>(node_context, context, in, out, right, wait,
+}
+
+// Handles a unary read: BeginCall, followed by AfterSession.
+template <typename Request, typename Response, typename Then>
+grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::CallbackServerContext* context,
+                                       const grpc::ByteBuffer* in, grpc::ByteBuffer* out,
+                                       security::Right right, Then then) {
+  return BeginCall<Request, Response>(node_context, context, in, out, right,
+                                      AfterSession<RawCall<Request, Response>>(node_context, then),
                                       ReadCounter<HighestCounter>());
 }
 

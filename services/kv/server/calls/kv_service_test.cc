@@ -381,7 +381,8 @@ class QueuedScansTest : public ::testing::Test {
     service_ =
         std::make_unique<KvServiceImpl>(Limits(), BulkLimits(), node_context_.get(), &storage_, nullptr);
     ASSERT_TRUE(driver_->Start().ok());
-    server_ = grpc::ServerBuilder().RegisterService(service_.get()).BuildAndStart();
+    server_ =
+        grpc::ServerBuilder().SetMaxReceiveMessageSize(-1).RegisterService(service_.get()).BuildAndStart();
     stub_ = v1::KvService::NewStub(server_->InProcessChannel({}));
   }
 
@@ -394,11 +395,12 @@ class QueuedScansTest : public ::testing::Test {
     });
   }
 
-  grpc::Status Get() {
+  grpc::Status Get(size_t field_bytes = 0) {
     grpc::ClientContext context;
     context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
     v1::GetRequest request;
     request.set_key("k");
+    if (field_bytes > 0) request.add_fields(std::string(field_bytes, 'f'));
     v1::GetResponse response;
     return stub_->Get(&context, request, &response);
   }
@@ -422,6 +424,11 @@ class QueuedScansTest : public ::testing::Test {
 
 TEST_F(QueuedScansTest, DoNotDelayOtherCalls) {
   EXPECT_TRUE(Get().ok());
+}
+
+TEST_F(QueuedScansTest, DoNotDelayAGetWithALargeRequest) {
+  EXPECT_TRUE(Get(/*field_bytes=*/kReadRequestBytesMax / 2).ok());
+  EXPECT_EQ(ErrorReason(FromGrpcStatus(Get(kReadRequestBytesMax))), "REQUEST_UNREADABLE");
 }
 
 TEST_F(QueuedScansTest, AreAnsweredUnlessTheQueueWasFull) {

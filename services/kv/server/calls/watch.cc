@@ -33,8 +33,11 @@ std::shared_ptr<WatchStream> WatchStream::Make(CallContext* node_context,
 }
 
 absl::Status WatchStream::Authorize(security::Right right) {
+  if (!lifecycle_.Begin()) return absl::CancelledError("the caller has gone");
   authorizer_.emplace(node_context_->AuthorizerFor(context_, right));
-  return authorizer_->Check();
+  absl::Status status = authorizer_->Check();
+  lifecycle_.End();
+  return status;
 }
 
 void WatchStream::Send(v1::WatchResponse message) {
@@ -456,34 +459,45 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* WatchService::Watch(grpc::CallbackSe
   std::shared_ptr<WatchStream> stream = WatchStream::Make(
       node_context_, context, [this] { pump_.Wake(); }, [this] { watches_.fetch_sub(1); });
   grpc::ServerWriteReactor<grpc::ByteBuffer>* const reactor = stream.get();
-  v1::WatchRequest request;
+  const absl::Time deadline = absl::FromChrono(context->deadline());
   if (!has_room) {
     stream->End(MakeRetryableError(
         absl::StatusCode::kResourceExhausted, reasons::kWatchesExhausted,
         absl::StrCat("this node already has the maximum of ", kWatchesMax, " watches"), 5000));
   } else if (absl::Status denied = stream->Authorize(security::Right::kRead); !denied.ok()) {
     stream->End(denied);
-  } else if (absl::Status status = ParseMessage(*in, &request); !status.ok()) {
+  } else if (absl::Status status = CheckRequestSize(in->Length(), kReadRequestBytesMax); !status.ok()) {
     stream->End(status);
-  } else if (absl::Status refused = AuthorizeScope(request, stream.get()); !refused.ok()) {
-    stream->End(refused);
+  } else if (in->Length() <= kSmallRequestBytesMax) {
+    Admit(*in, deadline, stream);
   } else {
-    const absl::Time deadline = absl::FromChrono(context->deadline());
-    const absl::StatusOr<WatchSpec> spec = ReadWatch(request);
-    const auto begin = [this, stream, deadline, spec] {
-      if (!spec.ok()) return stream->End(spec.status());
-      Begin(*spec, deadline, stream);
-    };
-    const auto refuse = [stream](const absl::Status& refusal) { stream->End(refusal); };
-    // The counters of a session count like the clock. A malformed session is rejected without moving the
-    // clock.
-    const uint64_t counter = request.clock().counter();
-    const bool has_session = spec.ok() && spec->from;
-    node_context_->AdmitRead(
-        {v1::WatchRequest::descriptor(), has_session ? std::max(counter, spec->from->Max()) : counter}, begin,
-        refuse);
+    // The call may end before its turn, and gRPC then frees `context` and `in`.
+    queue_->Post(security::PeerOf(*context), [this, bytes = *in, deadline, stream](const absl::Status& turn) {
+      if (!turn.ok()) return stream->End(turn);
+      if (!stream->IsOver()) Admit(bytes, deadline, stream);
+    });
   }
   return reactor;
+}
+
+void WatchService::Admit(const grpc::ByteBuffer& bytes, absl::Time deadline,
+                         const std::shared_ptr<WatchStream>& stream) {
+  v1::WatchRequest request;
+  absl::Status status = ParseMessage(bytes, &request);
+  if (status.ok()) status = AuthorizeScope(request, stream.get());
+  if (!status.ok()) return stream->End(status);
+  const absl::StatusOr<WatchSpec> spec = ReadWatch(request);
+  const auto begin = [this, stream, deadline, spec] {
+    if (!spec.ok()) return stream->End(spec.status());
+    Begin(*spec, deadline, stream);
+  };
+  const auto refuse = [stream](const absl::Status& refusal) { stream->End(refusal); };
+  // The counters of a session count like the clock. A malformed session is rejected without moving the clock.
+  const uint64_t counter = request.clock().counter();
+  const bool has_session = spec.ok() && spec->from;
+  node_context_->AdmitRead(
+      {v1::WatchRequest::descriptor(), has_session ? std::max(counter, spec->from->Max()) : counter}, begin,
+      refuse);
 }
 
 void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream) {

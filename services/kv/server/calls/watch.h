@@ -25,6 +25,7 @@
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/calls/call_queue.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/shared_feed.h"
 #include "services/server/call_context.h"
@@ -240,9 +241,9 @@ class WatchService {
  public:
   static constexpr size_t kWatchesMax = 1000;
 
-  // Both must outlive the service and all of its calls.
-  WatchService(NodeContext* node_context, const Store* store)
-      : node_context_(node_context), pump_(store, node_context->driver()->published()) {}
+  // All must outlive the calls of the service. queue: parses large requests.
+  WatchService(NodeContext* node_context, const Store* store, CallQueue* queue)
+      : node_context_(node_context), queue_(queue), pump_(store, node_context->driver()->published()) {}
 
   // Starts a watch. Beyond kWatchesMax: RESOURCE_EXHAUSTED (WATCHES_EXHAUSTED).
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,
@@ -256,9 +257,11 @@ class WatchService {
   void Drain() { pump_.Drain(); }
 
  private:
+  void Admit(const grpc::ByteBuffer& bytes, absl::Time deadline, const std::shared_ptr<WatchStream>& stream);
   void Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream);
 
   NodeContext* const node_context_;
+  CallQueue* const queue_;
   std::atomic<size_t> watches_{0};
   WatchPump pump_;
 };
