@@ -35,7 +35,7 @@ TEST(ProcessMetricsTest, ReportsPlausibleValues) {
   while (std::clock() < began + CLOCKS_PER_SEC / 20) {
   }
   auto values = ValuesOf(metrics.Collect());
-  EXPECT_EQ(values.size(), 8u);
+  EXPECT_EQ(values.size(), 9u);
   EXPECT_EQ(values["lamppost_memory_limit_bytes"], 5'000'000);
   EXPECT_GT(values["process_resident_memory_bytes"], 1'000'000);
   EXPECT_GE(values["process_cpu_seconds_total"], 0.03);
