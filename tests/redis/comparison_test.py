@@ -4,19 +4,23 @@ is_equivalent lists the differences that are allowed. LAMPPOST_FIRST_SEED select
 LAMPPOST_SEEDS more of them.
 """
 
+import collections
 import contextlib
 import os
 import re
 import time
 
 from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
-from tests.redis.resp import Connection, Error, Other, encode
+from tests.redis.random_watches import CLIENTS, Expiry, Watchers
+from tests.redis.resp import NULL_ARRAY, Connection, Error, Other, encode
 from tests.redis.servers import Redis, ServerTest, wait_until_in_sync
+from tests.support.nodes import wait_for
 
 FIRST_SEED = int(os.environ.get("LAMPPOST_FIRST_SEED", 1))
 SEEDS = int(os.environ.get("LAMPPOST_SEEDS", 50))  # For each version of the protocol.
 COMMANDS_PER_SEED = 1000
 FAILURES_MAX = 3
+EXPIRY_MS = 15
 END_OF_9999_MS = 253_402_300_800_000
 STREAM_INFO_OF_7_0 = b"""length radix-tree-keys radix-tree-nodes last-generated-id max-deleted-entry-id entries-added
                          recorded-first-entry-id groups first-entry last-entry entries""".split()
@@ -122,32 +126,36 @@ def is_equivalent(request, expected, actual, tolerance_ms):
 
 
 class Comparison:
-    """Runs the commands of one seed on two connections to each server. A difference raises AssertionError."""
+    """Runs the commands of one seed on several connections to each server. A difference raises AssertionError."""
 
     def __init__(self, servers, generator, replica_count, exit_stack):
         self.generator = generator
         self.replica_count = replica_count
         self.connections = [[exit_stack.enter_context(Connection(server.redis_port)) for server in servers]
-                            for _ in range(2)]
-        self.queued = [[], []]  # The commands of each connection's transaction.
+                            for _ in range(CLIENTS)]
+        self.queued = [[] for _ in range(CLIENTS)]  # The commands of each connection's transaction.
         self.history = []
         self.longest_step_ms = 0
 
     def run(self):
         hello = [command("HELLO", 3)] if self.generator.protocol == 3 else []
         self.step(0, hello + [command("FLUSHALL")])
-        self.step(1, hello)
+        for index in range(1, CLIENTS):
+            self.step(index, hello)
         while len(self.history) < COMMANDS_PER_SEED:
-            for index, commands in self.generator.steps():
-                self.step(index, commands)
-            if self.generator.chance(0.05):
-                self.compare_scans(["COUNT", self.generator.pick(1, 2, 10), *self.generator.scan_options()])
+            self.run_round()
         for database in sorted(set(DATABASES)):
             self.step(0, [command("SELECT", database), command("KEYS", "*")])
             _, _, keys = self.history[-1]
             self.step(0, [read for key in keys for read in reads_of(key)])
         self.step(0, [command("QUIT")])
         assert [connection.read_until_closed() for connection in self.connections[0]] == [[], []]
+
+    def run_round(self):
+        for index, commands in self.generator.steps():
+            self.step(index, commands)
+        if self.generator.chance(0.05):
+            self.compare_scans(["COUNT", self.generator.pick(1, 2, 10), *self.generator.scan_options()])
 
     def step(self, index, commands):
         data = b"".join(self.generator.encode(request.words) for request in commands)
@@ -195,6 +203,30 @@ class Comparison:
                              (index, words, expected, actual, history))
 
 
+class WatchComparison(Comparison):
+    """Several clients watch and change the same keys. Each EXEC must succeed exactly if it does at Redis."""
+
+    def run_round(self):
+        for index, step in Watchers(self.generator).steps():
+            if isinstance(step, Expiry):
+                self.let_expire(index, step)
+            else:
+                self.step(index, step)
+
+    def let_expire(self, index, expiry):
+        end_ms = int(time.time() * 1000) + EXPIRY_MS
+        watch = [command("WATCH", expiry.key)]
+        self.step(index, [*expiry.creation, command("PEXPIREAT", expiry.key, end_ms)])
+        if expiry.is_watched_before:
+            self.step(index, watch)
+            # On a slow machine, the key may have expired before the WATCH at only one of the servers.
+            if time.time() * 1000 >= end_ms:
+                self.step(index, [command("UNWATCH")])
+        for connection in self.connections[index]:
+            wait_for("the key to expire", lambda: connection.call("EXISTS", expiry.key) == 0)
+        self.step(index, watch)
+
+
 class ComparisonTest(ServerTest):
     seeds = SEEDS
     replica_count = 0
@@ -208,19 +240,23 @@ class ComparisonTest(ServerTest):
         self.servers[0].wait_until_ready()
         self.is_redis_7_0 = b"redis_version:7.0." in self.servers[0].call("INFO", "server")
 
-    def compare_random_commands(self, protocol):
-        failures = []
+    def compare_random_commands(self, protocol, kind=Comparison):
+        """Returns the commands with their replies."""
+        failures, history = [], []
         for seed in range(FIRST_SEED, FIRST_SEED + self.seeds):
             generator = Generator(f"{seed}/{protocol}", protocol, self.is_redis_7_0, self.replica_count == 0)
             with contextlib.ExitStack() as exit_stack:
+                comparison = kind(self.servers, generator, self.replica_count, exit_stack)
                 try:
-                    Comparison(self.servers, generator, self.replica_count, exit_stack).run()
+                    comparison.run()
                 except AssertionError as failure:
                     failures.append(f"seed {seed}, {failure}")
+            history += comparison.history
             if len(failures) == FAILURES_MAX:
                 break
         if failures:
             self.fail("\n".join(failures))
+        return history
 
     def test_random_commands_with_resp2(self):
         self.compare_random_commands(2)
@@ -239,6 +275,12 @@ class ComparisonTest(ServerTest):
             for pattern, names in formats.items():
                 for name in names.split():
                     self.assertRegex(info, rb"\n%s:%s\r" % (name.encode(), pattern))
+
+    def test_interleaved_watches(self):
+        history = self.compare_random_commands(2, WatchComparison)
+        aborts = collections.Counter(reply == NULL_ARRAY for _, words, reply in history if words == [b"EXEC"])
+        print(f"{aborts[True]} of {aborts.total()} transactions were aborted")
+        self.assertGreater(min(aborts[True], aborts[False]), aborts.total() / 10, "one verdict is too rare")
 
     def test_malformed_requests_get_the_same_error_and_end_the_connection(self):
         only_7_0 = [b'GET "a"b\r\n'] if self.is_redis_7_0 else []  # Valkey accepts text after a quote.

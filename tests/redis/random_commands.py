@@ -5,8 +5,6 @@ way at every server. The commands stay clear of these differences from Redis:
 
 - Keys, values and transactions are within the limits of a node.
 - A transaction contains only data commands, SELECT, PING, ECHO, TIME and UNWATCH.
-- A watched key is not both created and deleted before EXEC.
-- No command of REWRITES changes a watched key.
 - The ids of new stream entries are given, unless the node has no peer.
 - XINFO has the subcommand STREAM and a key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
@@ -53,8 +51,6 @@ CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"news", b""
 FUTURE_MS = [7_258_118_400_000, 7_258_118_400_001, 7_258_118_400_499, 7_258_118_400_500, 100_000_000_000_000]
 AFTER_9999_MS = 2**62
 PAST = [1, 1_000_000]
-# If these commands leave a value as it is, only one of the servers counts that as a change for WATCH.
-REWRITES = {"SADD", "SMOVE", "ZADD", "ZINCRBY", "LTRIM", "BITFIELD", "SORT", "BITOP"}
 # These also run within scripts. Their replies are exactly those of Redis.
 SCRIPTED = {"GET", "MGET", "INCR", "APPEND", "DEL", "EXISTS", "HSET", "HMGET", "LPUSH", "LPOP", "LRANGE", "XRANGE",
             "DBSIZE", "PFADD", "PFMERGE"}
@@ -356,28 +352,8 @@ class Generator:
         commands = self.some(narrow.data_commands, 2, self.pick(6, 30))
         return [command("MULTI"), *commands, command("EXEC"), *reads_of(narrow.key())]
 
-    def watched_transaction(self):
-        """Returns steps in which either connection may change the keys that connection 0 watches."""
-        select = command("SELECT", self.pick(*DATABASES))
-        keys = self.some(lambda: [self.key()], 1, 2)
-        if self.chance(0.7):
-            preparation = [command("SETNX", key, self.value()) for key in keys]
-            changes = self.some(self.data_commands, 0, 3)
-        else:
-            preparation = [command("DEL", *keys)]
-            changes = self.data_commands()
-            if len(changes) > 1:  # It would create a key and delete it.
-                changes = []
-        changes = [change for change in changes if change.name not in REWRITES]
-        transaction = self.transaction()
-        other, split = self.pick(0, 1, 1, 1), self.random.randint(0, 1)
-        return [(1, [select]), (0, [select, *preparation, command("WATCH", *keys), *transaction[:split * other]]),
-                (other, changes), (0, transaction[split * other:])]
-
     def steps(self):
         """Returns pairs of a connection, 0 or 1, and the commands that it sends at once."""
-        if self.chance(0.25):
-            return self.watched_transaction()
         makers = [self.pipeline, self.transaction, self.transaction_on_one_key, self.subscription_commands]
         make = self.random.choices(makers, [30, 15, 15, 1])[0]
         return [(self.pick(0, 1), make() + self.some(self.data_commands, 0, 2))]
