@@ -27,6 +27,7 @@ from tests.support.nodes import cluster, wait_for
 
 CLIENTS_PER_NODE = 3
 THINK_S_MAX = 0.01
+JOB_PAUSE_S_MAX = 0.04  # Long enough for other clients to add a job and to take it.
 BLOCK_S = "0.1"
 LONG_HANG_S = 3.5
 LINEARIZABLE, NOT_LINEARIZABLE = 0, 1
@@ -115,6 +116,19 @@ def use_queue(client, key, unique):
     client.call(*random.choice([("RPUSH", key, unique)] * 3 + [("LPOP", key), ("BLPOP", key, BLOCK_S)] * 2))
 
 
+def use_jobs(client, key, unique):
+    """Takes the first job as the documentation of Redis recommends. Adds a job only if it has found none."""
+    assert client.connection.call("WATCH", key) == "OK"
+    time.sleep(random.uniform(0, JOB_PAUSE_S_MAX))
+    jobs = client.call("ZRANGE", key, "0", "0")
+    if not jobs:
+        assert client.connection.call("UNWATCH") == "OK"
+        client.call("ZADD", key, "0", unique)
+        return
+    time.sleep(random.uniform(0, JOB_PAUSE_S_MAX))
+    client.record(("TAKE", key, *jobs), lambda: client.connection.transaction(("ZREM", key, *jobs)))
+
+
 def use_bank(client, bank, _):
     """Moves an amount between two keys, with a transaction or a script."""
     accounts, amount = random.sample(ACCOUNTS, 2), str(random.randint(1, 1000))
@@ -142,13 +156,15 @@ def read_with(command, *arguments):
 # The name of a key or a bank, the function that uses it once, and the function that reads all of it.
 WORKLOADS = [("lock", use_lock, read_with("GET")), ("counter", use_counter, read_with("GET")),
              ("register", use_register, read_with("GET")), ("hash", use_hash, read_with("HGETALL")),
-             ("queue", use_queue, read_with("LRANGE", "0", "-1")), ("bank", use_bank, read_bank)]
+             ("queue", use_queue, read_with("LRANGE", "0", "-1")), ("bank", use_bank, read_bank),
+             ("jobs", use_jobs, read_with("ZRANGE", "0", "0"))]
 
 
 class Load(contextlib.AbstractContextManager):
     """Clients at all nodes. Each round has new keys, because the search grows with a key's commands without a reply."""
 
     think_s_max = THINK_S_MAX
+    workloads = WORKLOADS
 
     def __init__(self, nodes):
         self.history = []
@@ -179,7 +195,7 @@ class Load(contextlib.AbstractContextManager):
                     connection.call("PING")
                 was_served = False
                 while not self._is_over.wait(random.uniform(-self.think_s_max, self.think_s_max)):
-                    name, use, _ = random.choice(WORKLOADS)
+                    name, use, _ = random.choice(self.workloads)
                     use(Client(number, connection, self.history), f"{name}:{self.round}", next(uniques))
                     self._steps[number] += 1
                     was_served = True
@@ -207,8 +223,12 @@ class Load(contextlib.AbstractContextManager):
         for node in self._nodes:
             with self.connect(node) as connection:
                 client = Client(len(self._steps), connection, self.history)
-                for number, (name, _, read) in itertools.product(range(self.round + 1), WORKLOADS):
+                for number, (name, _, read) in itertools.product(range(self.round + 1), self.workloads):
                     read(client, f"{name}:{number}")
+
+
+class JobLoad(Load):
+    workloads = [workload for workload in WORKLOADS if workload[0] == "jobs"]
 
 
 def kill(victim, others, load):
@@ -292,7 +312,7 @@ class HistoryTest(unittest.TestCase):
             print(f"{node_ids}: {fault_count} faults, {len(load.history)} commands, "
                   f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}")
             self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL", "RPUSH", "LPOP",
-                                           "BLPOP", "MULTI", "EVAL", "BALANCES"])
+                                           "BLPOP", "MULTI", "EVAL", "BALANCES", "ZADD", "ZRANGE", "TAKE"])
             self.assert_verdict(LINEARIZABLE, load.history, nodes, events)
 
     def check_two_and_three_nodes(self, fault_count):
@@ -306,6 +326,12 @@ class HistoryTest(unittest.TestCase):
 class ShortTest(HistoryTest):
     def test_two_and_three_nodes_are_linearizable(self):
         self.check_two_and_three_nodes(2 * len(FAULTS))
+
+    def test_a_job_is_taken_once_from_a_queue_that_runs_empty(self):
+        with cluster("AB", kind=RedisNode) as nodes, JobLoad(nodes) as load:
+            load.wait_for_steps(100)
+        self.assertTrue(any(each.words[0] == "TAKE" and each.reply for each in load.history))
+        self.assert_verdict(LINEARIZABLE, load.history)
 
     def test_independent_nodes_are_not_linearizable(self):
         with cluster("AB", *INDEPENDENT, kind=RedisNode) as nodes, Load(nodes) as load:

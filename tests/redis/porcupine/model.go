@@ -4,6 +4,7 @@ package main
 
 import (
 	"reflect"
+	"sort"
 	"strconv"
 )
 
@@ -12,10 +13,11 @@ type value struct {
 	text   string // The histories have no empty strings.
 	fields map[string]any
 	queue  []any
-	bank   [3]int // The balance of each account.
+	jobs   []string // The members of a sorted set, in order. All scores are equal.
+	bank   [3]int   // The balance of each account.
 }
 
-func (v value) exists() bool { return v.text != "" || len(v.fields) > 0 || len(v.queue) > 0 }
+func (v value) exists() bool { return v.text != "" || len(v.fields)+len(v.queue)+len(v.jobs) > 0 }
 
 func count(isTrue bool) float64 {
 	if isTrue {
@@ -69,6 +71,20 @@ func execute(old value, name string, arguments []string) (value, any) {
 		return value{queue: old.queue[1:]}, old.queue[0]
 	case "LRANGE": // Always of the whole list.
 		return old, append([]any{}, old.queue...)
+	case "ZADD": // Always of a new member.
+		jobs := append([]string{arguments[1]}, old.jobs...)
+		sort.Strings(jobs)
+		return value{jobs: jobs}, count(true)
+	case "ZRANGE": // Always of the first member.
+		if !old.exists() {
+			return old, []any{}
+		}
+		return old, []any{old.jobs[0]}
+	case "TAKE": // WATCH, a ZRANGE that has returned the argument, and a transaction that removes it.
+		if !old.exists() || old.jobs[0] != arguments[0] {
+			return old, nil
+		}
+		return value{jobs: old.jobs[1:]}, []any{count(true)}
 	case "MULTI", "EVAL": // A transfer. The arguments are two accounts and the amount.
 		from, to, amount := integer(arguments[0]), integer(arguments[1]), integer(arguments[2])
 		if name == "EVAL" && old.bank[from] < 0 { // The script refuses an overdrawn account.
@@ -99,7 +115,8 @@ func step(state, input, _ any) []any {
 	switch {
 	case !op.HasReply:
 		return []any{old, next}
-	case op.Words[0] == "EXEC" && op.Reply == nil: // A write that keeps the value aborts a transaction, too.
+	case (op.Words[0] == "EXEC" || op.Words[0] == "TAKE") && op.Reply == nil:
+		// A write that keeps the value aborts a transaction, too.
 		return []any{old}
 	case reflect.DeepEqual(reply, op.Reply):
 		return []any{next}
