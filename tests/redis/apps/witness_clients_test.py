@@ -1,4 +1,4 @@
-"""Runs BullMQ and redis-py against two nodes with a witness, while the network drops packets.
+"""Runs BullMQ, Bull, ioredis and redis-py against two nodes with a witness, while the network drops packets.
 
 Each node has a BullMQ worker, and a producer of delayed jobs. These programs never restart, so ioredis must recover by
 itself after its node has refused it.
@@ -6,6 +6,7 @@ itself after its node has refused it.
 
 import itertools
 import os
+import time
 
 from programs import ApplicationTest
 from queue_faults_test import BullMq, Jobs
@@ -13,6 +14,7 @@ from tests.redis.resp import is_refusal
 from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.support.nodes import wait_for
 
+LONG_CUT_S = 12  # Clients at the node that may not serve have to connect several times.
 RETRYING_CLIENT = """
 import os, redis
 
@@ -66,6 +68,37 @@ class ClientsTest(BullMq, Jobs, ApplicationTest):
 class ShortTest(ClientsTest):
     def test_no_job_is_lost_and_no_id_is_given_twice(self):
         self.check_cuts(2)
+
+    def test_bull_and_a_subscriber_at_the_replica_go_on_after_a_long_cut(self):
+        def run_script(node, name, *words, **options):
+            script = f"{os.environ['SCRIPTS']}/{name}"
+            return self.start_program(node, os.environ["REDIS_NODE"], script, *words, **options)
+
+        def has_run(number):
+            self.assertIsNone(worker.poll(), f"the worker has ended:\n{(self.folder / 'log').read_text()}")
+            return number in self.numbers_in()
+
+        def is_heard(number):
+            a.call("PUBLISH", "news", number)
+            return number in self.numbers_in("heard")
+
+        def check_clients(number):
+            run_script(a, "bull.mjs", number)
+            with self.subTest("Bull"):
+                wait_for(f"job {number} to run", lambda: has_run(number))
+            with self.subTest("ioredis"):
+                wait_for(f"message {number} to arrive", lambda: is_heard(number))
+
+        self.start_hosts()
+        a, b = self.nodes
+        worker = run_script(b, "bull.mjs")
+        run_script(b, "subscriber.mjs", output="heard")
+        check_clients(1)
+        with self.router.cut(b, a, self.witness):
+            time.sleep(LONG_CUT_S)
+            self.assertEqual(self.wait_for_serving_nodes(), [a])
+        wait_until_protected(a, b)
+        check_clients(2)
 
 
 class LongTest(ClientsTest):
