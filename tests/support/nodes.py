@@ -193,6 +193,8 @@ class Process(contextlib.AbstractContextManager):
 class Server(Process):
     """A server that keeps its ports and its data. Changes of `options` and `programs` apply at the next start."""
 
+    token = None  # `post` sends it.
+
     def __init__(self, *options, port=None, programs=PROGRAMS, environment=None):
         super().__init__(environment)
         self.programs = programs
@@ -210,9 +212,11 @@ class Server(Process):
 
     def post(self, method, /, timeout_s=TIMEOUT_S, **request):
         """Calls a method with JSON, which is faster than the command line client. Returns the answer or the error."""
+        headers = {"content-type": "application/json", "connect-timeout-ms": timeout_s * 1000}
+        if self.token:
+            headers["authorization"] = f"Bearer {self.token}"
         with contextlib.closing(http.client.HTTPConnection(self.address, timeout=2 * TIMEOUT_S)) as connection:
-            connection.request("POST", "/" + method, json.dumps(request),
-                               {"content-type": "application/json", "connect-timeout-ms": timeout_s * 1000})
+            connection.request("POST", "/" + method, json.dumps(request), headers)
             return json.load(connection.getresponse())
 
     def is_ready(self):
