@@ -351,7 +351,7 @@ void Node::EndGroup() {
   }
   output_ = replica_->TakeOutput();
   if (runs_failover_) failover_->WriteTo(&*output_);
-  published_.keys.Add({std::move(output_->changed_keys), pipeline_->awaited_by_next_writes(),
+  published_.keys.Add({WrittenKeys(output_->key_changes), pipeline_->awaited_by_next_writes(),
                        failover_ == nullptr ? 0 : failover_->position()},
                       failover_ == nullptr ? published_.route : failover_->route());
   judge_->Update(MonotonicMs(), output_->answers);

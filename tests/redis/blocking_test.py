@@ -117,12 +117,12 @@ class OneNodeTest(BlockingTest):
         self.assertEqual([waiting.read(), waiting.read()], [[b"k", b"a"], 2])
 
     def test_a_client_that_has_left_takes_no_element(self):
-        closed, reset, finished = [self.block(self.node, "BLPOP k 0") for _ in range(3)]
+        closed, reset, finished = [self.block(self.node, "BLPOP k 0", "RPUSH k later") for _ in range(3)]
         reset.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         reset.close()
         closed.close()
         finished.socket.shutdown(socket.SHUT_WR)
-        self.assertEqual(finished.read_until_closed(), [NULL_ARRAY])
+        self.assertEqual(finished.read_until_closed(), [])
         self.wait_for_blocked(self.node, 0)
         self.assertEqual(self.client.pipeline("RPUSH k a", "LLEN k"), [1, 1])
         wait_for("one connection", lambda: self.node.metric("lamppost_kv_redis_connections") == 1)
@@ -163,10 +163,10 @@ class OneNodeTest(BlockingTest):
                 self.connect(self.node).send(encode("BLPOP", *range(20_000), 0))
         wait_for("the log to name the limit", lambda: "a quarter of --memory-bytes-max" in self.node.log())
 
-    def test_a_stop_ends_the_wait(self):
+    def test_a_stop_ends_the_wait_without_a_reply(self):
         waiting = self.block(self.node, "BLPOP k 0")
         self.node.stop()
-        self.assertEqual(waiting.read_until_closed(), [NULL_ARRAY])
+        self.assertEqual(waiting.read_until_closed(), [])
 
 
 class IndependentNodesTest(BlockingTest):
@@ -210,7 +210,7 @@ class PrimaryTest(BlockingTest):
         clients = [self.block(node, "BLPOP k 0") for node in self.nodes]
         make_primary(self.b, self.nodes)
         for client in clients:
-            self.assertIn(client.read_until_closed(), [[NULL_ARRAY], []])
+            self.assertEqual(client.read_until_closed(), [])
         waiting = self.block(self.a, "BLPOP k 0")
         self.b.call("RPUSH", "k", "a", "b")
         self.assertEqual([waiting.read(), self.a.call("LLEN", "k")], [[b"k", b"a"], 1])

@@ -264,6 +264,36 @@ class ComparisonTest(ServerTest):
     def test_random_commands_with_resp3(self):
         self.compare_random_commands(3)
 
+    def test_each_command_has_the_flags_and_keys_that_it_has_in_redis(self):
+        if not self.is_redis_7_0:
+            return
+        redis, node = self.servers
+        known = set("write readonly denyoom admin pubsub noscript blocking loading no_auth movablekeys".split())
+        # A node cannot publish while it loads. Scripts may call its ROLE and its pops, and never count as mere reads.
+        differences = {"publish": {"loading"}, "spublish": {"loading"}, "role": {"noscript"}, "eval_ro": {"readonly"},
+                       "evalsha_ro": {"readonly"},
+                       **dict.fromkeys("blpop brpop blmove brpoplpush bzpopmin bzpopmax".split(), {"noscript"})}
+        for name, arity, flags, *keys in (row[:6] for row in node.call("COMMAND")):
+            theirs = redis.call("COMMAND", "INFO", name)[0]
+            subcommands = theirs[9] if name != b"command" else []
+            # A node gives a command the flags that all of its subcommands share.
+            shown = [row for row in subcommands if not row[0].endswith(b"|help")]
+            with self.subTest(name):
+                if subcommands:
+                    self.assertEqual("loading" in flags, all("loading" in row[2] for row in shown))
+                    continue
+                self.assertEqual([arity, *keys], [theirs[1], *theirs[3:6]])
+                self.assertEqual(set(flags) & known ^ set(theirs[2]) & known, differences.get(name.decode(), set()))
+
+    def test_time_has_new_microseconds_at_each_call(self):
+        script = "local t = {} for i = 1, 3 do for _ = 1, 5000 do end t[i] = redis.call('TIME') end return t"
+        for server in self.servers:
+            before_us = time.time_ns() // 1000
+            replies = self.connect(server).pipeline(*[("EVAL", script, 0)] * 20)
+            times_us = [int(seconds) * 10**6 + int(micros) for reply in replies for seconds, micros in reply]
+            self.assertEqual(times_us, sorted(set(times_us)))
+            self.assertTrue(before_us <= times_us[0] and times_us[-1] <= time.time_ns() // 1000)
+
     def test_info_has_the_fields_that_dashboards_read_in_the_formats_of_redis(self):
         formats = {rb"\d+": "uptime_in_days server_time_usec connected_clients blocked_clients used_memory "
                             "used_memory_peak total_system_memory maxmemory",

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 
-from tests.redis.resp import Error
+from tests.redis.resp import NULL_ARRAY, Error
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import NEW_MOUNTS, PROGRAMS, Node, cluster, enter_namespace, wait_for, wait_until_converged
 
@@ -74,8 +74,10 @@ class RestartTest(HealthTest):
 
         a.start()
         self.await_state(a, "catching_up")
-        for reply in self.connect(a).pipeline("PING", "GET session", "SET session bob", "SCAN 0", "WATCH session"):
+        for reply in self.connect(a).pipeline("PING", "GET session", "SET session bob", "SCAN 0"):
             self.assert_error(reply, "LOADING ")
+        watcher = self.connect(a)
+        self.assertEqual(watcher.call("WATCH", "session"), "OK")
         self.assert_no_backup(a, "catching up")
 
         b.stop()
@@ -83,6 +85,7 @@ class RestartTest(HealthTest):
         b.start()
         wait_until_converged([a, b])
         self.await_state(a, "serving")
+        self.assertEqual(watcher.transaction("SET session bob"), NULL_ARRAY)
         self.assertIsNone(a.call("GET", "session"))
 
     def test_a_node_that_has_never_reached_its_peers_saves_no_backup(self):

@@ -104,7 +104,7 @@ class TurnTest(ServerTest):
             self.assertEqual(self.client.call("HSCAN", "cart", 0), [b"0", [b"a", b"1"]])
         self.assertFalse(any(map(has_reply, long)))
         long[0].socket.shutdown(socket.SHUT_WR)
-        self.assert_error(long[0].read(), "ERR the scan was stopped")
+        self.assert_error(long[0].read(), "ERR the read was stopped")
         for client in long:
             client.close()
         wait_for("the scans to end", lambda: self.node.metric("lamppost_kv_redis_connections") == 1)

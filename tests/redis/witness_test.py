@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
-from tests.redis.resp import encode, is_refusal
+from tests.redis.resp import Error, encode, is_refusal
 from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, same_roles,
                                  wait_until_in_sync)
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
@@ -325,6 +325,22 @@ class OperatorTest(WitnessTest):
             self.assertGreater(time.monotonic() - began_s, 1)
             self.assertEqual(idle.read_until_closed(), [])
             self.assert_time("until a refused connection closes", time.monotonic() - began_s, 2)
+
+    def test_a_refusing_node_runs_what_a_loading_redis_runs(self):
+        a, b, _ = self.start_hosts()
+        with self.router.cut(a, b):
+            self.wait_until_refused(b, "has let A serve alone")
+            for command in ["SUBSCRIBE c", "PSUBSCRIBE c*", "SSUBSCRIBE c", "UNSUBSCRIBE", "PUBSUB NUMPAT", "ECHO x",
+                            "CONFIG GET maxmemory", "TIME", "MONITOR", "SELECT 1", "WATCH k", "SLOWLOG LEN"]:
+                self.assertNotIsInstance(b.call(*command.split()), Error, command)
+            for command in ["PUBLISH c x", "PING", "DBSIZE", "EVAL return 0", "WAIT 0 0"]:
+                self.assert_error(b.call(*command.split()), "LOADING ")
+            self.assertEqual([a.call("ROLE")[0], b.call("ROLE")[0]], [b"master", b"slave"])
+            self.assertIn(b"role:slave\r\n", b.call("INFO"))
+            opened, refused, aborted = self.connect(b).pipeline("MULTI", "SET k v", "EXEC")
+            self.assertEqual(opened, "OK")
+            self.assert_error(refused, "LOADING ")
+            self.assert_error(aborted, "EXECABORT ")
 
     def test_a_node_is_not_forced_while_the_operator_reaches_its_peer(self):
         a, b, _ = self.start_hosts()

@@ -335,10 +335,11 @@ void Driver::AwaitInputs() {
   const uint64_t tick_ms = is_quiet_ ? QuietTickMs() : options_.tick_ms;
   const uint64_t failover_ms =
       options_.failover == nullptr || HasDiskStalled() ? UINT64_MAX : options_.failover->NextTimeoutMs();
-  const uint64_t timeout_ms = failed_
-                                  ? tick_ms
-                                  : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(),
-                                              failover_ms, pipeline_->NextTimeoutMs(MonotonicMs())});
+  const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs();
+  const uint64_t timeout_ms =
+      failed_ ? tick_ms
+              : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms,
+                          read_only_ms, pipeline_->NextTimeoutMs(MonotonicMs())});
   if (timeout_ms == 0 || (!deferred_.empty() && !replica_->IsCongested() && !DoesLongWriteWait())) return;
   const auto has_more_than_writes = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return queue_.size() > queued_writes_ || !flush_results_.empty() || !between_groups_.empty() ||
@@ -437,9 +438,10 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
     CheckDisk();
   }
-  replica_->ReportKeyEvents(reports_key_events_);
+  replica_->key_changes()->set_has_events(reports_key_events_);
   data_.BeginGroup();
   if (!failed_) replica_->Begin(now_ms, read_clock_.BeginGroup());
+  AnnounceKeyChanges();
   // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
   // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
@@ -454,6 +456,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   while (!deferred_.empty() && !MustDefer() && !DoesLongWriteWait() &&
          replica_->written_bytes() <= full_at_bytes)
     ApplyWrite(TakeDeferred());
+  while (!read_only_.empty() && read_only_share_.WaitMs() == 0) ApplyReadOnly();
   undoable_writes_ = 0;
   ReserveCounters();
   RunQueries();
@@ -491,7 +494,7 @@ void Driver::Prefetch(absl::Span<const Input> inputs) {
   keys.reserve(inputs.size());
   for (const Input& input : inputs) {
     const auto* write = std::get_if<QueuedWrite>(&input);
-    if (write == nullptr) continue;
+    if (write == nullptr || write->is_read_only) continue;
     if (write->proposal.operations.size() == 1) keys.push_back(write->proposal.operations[0].key);
     if (!write->key.empty()) keys.push_back(write->key);
   }
@@ -519,10 +522,11 @@ bool Driver::DoesLongWriteWait() {
 void Driver::Apply(Input&& input) {
   if (auto* task = std::get_if<Task>(&input)) {
     if (!failed_) (*task)(replica_);
-    return;
+    return AnnounceKeyChanges();
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
+  if (write.is_read_only) return read_only_.push_back(std::move(write));
   const bool waits = write.proposal.is_undoable ? !deferred_.empty() || write.is_long || MustDefer()
                                                 : deferred_writes_ > 0 || replica_->IsCongested();
   if (!waits) return ApplyWrite(std::move(write));
@@ -531,6 +535,10 @@ void Driver::Apply(Input&& input) {
     deferred_bytes_ += write.bytes;
   }
   deferred_.push_back(std::move(write));
+}
+
+void Driver::ProposeFirst(QueuedWrite write) {
+  write.is_read_only ? read_only_.push_back(std::move(write)) : deferred_.push_front(std::move(write));
 }
 
 Driver::QueuedWrite Driver::TakeDeferred() {
@@ -549,13 +557,28 @@ void Driver::ApplyWrite(QueuedWrite&& write) {
   write.proposal.id = next_proposal_++;
   waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
   replica_->Propose(std::move(write.proposal));
+  AnnounceKeyChanges();
+}
+
+void Driver::ApplyReadOnly() {
+  const TimeShare::Clock::time_point began = TimeShare::Clock::now();
+  QueuedWrite write = std::move(read_only_.front());
+  read_only_.pop_front();
+  ApplyWrite(std::move(write));
+  read_only_share_.Spend(began);
+}
+
+void Driver::AnnounceKeyChanges() {
+  if (!options_.on_key_changes || failed_) return;
+  KeyChanges* const changes = replica_->key_changes();
+  options_.on_key_changes(changes->From(std::exchange(announced_key_changes_, changes->Seal())));
 }
 
 absl::Status Driver::Commit(Output* output) {
   const Failover* const failover = options_.failover;
   if (options_.has_redis_port) {
     const Route independent;
-    route_.AddCommit({std::move(output->changed_keys), pipeline_->awaited_by_next_writes(),
+    route_.AddCommit({WrittenKeys(output->key_changes), pipeline_->awaited_by_next_writes(),
                       failover == nullptr ? 0 : failover->position()},
                      failover == nullptr ? independent : failover->route());
   }
@@ -703,8 +726,10 @@ void Driver::Dispatch(Output output) {
   if (!output.damage.ok() && options_.on_damage) options_.on_damage(output.damage);
   SendReplies(output.replies);
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
-  if (options_.on_group)
-    options_.on_group(PeerCounts(replica_), {std::move(output.key_events), std::move(output.grown_keys)});
+  const absl::Span<const KeyChange> changes = output.key_changes;
+  if (options_.on_key_changes)
+    options_.on_key_changes(changes.subspan(std::exchange(announced_key_changes_, 0)));
+  if (options_.on_group) options_.on_group(PeerCounts(replica_), changes);
   NoteResponsiveness();
 }
 
@@ -747,6 +772,7 @@ void Driver::FailWaiters(const absl::Status& why) {
   for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
   while (!deferred_.empty()) TakeDeferred().waiter->Done(why);
+  for (const QueuedWrite& write : std::exchange(read_only_, {})) write.waiter->Done(why);
 }
 
 // | less than                          | the node stores only                              |

@@ -35,7 +35,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_data.h"
 #include "services/kv/driver/published_route.h"
@@ -43,6 +43,7 @@
 #include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
 #include "services/kv/driver/stand_in.h"
+#include "services/kv/driver/time_share.h"
 #include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
@@ -83,12 +84,6 @@ class PeerCounts {
   const Replica& replica_;
 };
 
-// The members of Output with the same names.
-struct GroupChanges {
-  std::vector<KeyEvent> key_events;
-  std::vector<std::string> grown_keys;
-};
-
 struct DriverOptions {
   // Runs beside the replica, and must outlive the driver. Null: the node has no primary.
   Failover* failover = nullptr;
@@ -108,8 +103,12 @@ struct DriverOptions {
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
-  // Called after each group, when its undoable writes have their results. Must not block. May be empty.
-  std::function<void(const PeerCounts&, GroupChanges)> on_group;
+  // Called after each input with the new entries of Output::key_changes, which may be none, and after each
+  // group with the rest. So it sees each change before the next write runs. Must not block. May be empty.
+  std::function<void(absl::Span<const KeyChange>)> on_key_changes;
+  // Called after each group with all of its changes, when its undoable writes have their results. As
+  // on_key_changes otherwise.
+  std::function<void(const PeerCounts&, absl::Span<const KeyChange>)> on_group;
   // Called whenever route() or health() may have changed, also during a long group. As on_group otherwise.
   std::function<void()> on_publish;
 };
@@ -139,6 +138,8 @@ class Driver {
     absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     bool is_long = false;  // It runs only once it would not hold up earlier writes, or after a second.
+    // Its user may not write. Such transactions keep their order only among themselves, and have a TimeShare.
+    bool is_read_only = false;
   };
 
   // All must outlive the driver.
@@ -162,10 +163,10 @@ class Driver {
   absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter);
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.
   absl::Status OfferAll(absl::Span<QueuedWrite> writes);
-  // Runs the write ahead of all undoable ones that have not run yet; if possible, in the present group. Has
-  // no limit. Driver's thread only: from a task, Proposal::transact or DriverOptions::on_group.
-  // REQUIRES: the write is undoable.
-  void ProposeFirst(QueuedWrite write) { deferred_.push_front(std::move(write)); }
+  // Runs the write ahead of all undoable ones that have not run yet, unless it is read-only; if possible, in
+  // the present group. Has no limit. Driver's thread only: from a task, Proposal::transact, or the callbacks
+  // of DriverOptions. REQUIRES: the write is undoable.
+  void ProposeFirst(QueuedWrite write);
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.
   void Post(Task task);
@@ -186,7 +187,7 @@ class Driver {
   void ReserveThen(uint64_t counter, std::function<void(absl::Status)> next);
   // As ReserveThen, when all earlier commits are on stable storage. No group runs in the meantime.
   void FlushThen(std::function<void(absl::Status)> next) { ReserveThen(0, std::move(next)); }
-  // Switches the key events of DriverOptions::on_group on or off, at the latest for the next queued write.
+  // Switches KeyChange::events on or off, at the latest for the next queued write.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
 
   // For a command that takes long. Call these three only within Proposal::transact.
@@ -270,6 +271,8 @@ class Driver {
   void Apply(Input&& input);
   QueuedWrite TakeDeferred();
   void ApplyWrite(QueuedWrite&& write);
+  void ApplyReadOnly();
+  void AnnounceKeyChanges();
   // Returns once the next group may begin.
   absl::Status Commit(Output* output);
   absl::Status AwaitFlush() ABSL_LOCKS_EXCLUDED(mutex_);
@@ -328,6 +331,9 @@ class Driver {
   std::deque<QueuedWrite> deferred_;
   std::atomic<size_t> deferred_writes_{0};
   std::atomic<uint64_t> deferred_bytes_{0};
+  std::deque<QueuedWrite> read_only_;  // Bounded in the same way as the undoable ones.
+  TimeShare read_only_share_;
+  size_t announced_key_changes_ = 0;                     // Of the present group.
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t group_began_ms_ = 0;
   size_t undoable_writes_ = 0;                 // In the present group.

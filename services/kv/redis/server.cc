@@ -103,8 +103,12 @@ void Server::Drain(int64_t timeout_ms) {
   port_->guard()->DropClosers();
 }
 
-void Server::OnGroup(const PeerCounts& peers, GroupChanges changes) {
-  port_->hub()->OnGroup(peers, std::move(changes));
+void Server::OnKeyChanges(absl::Span<const KeyChange> changes) {
+  port_->hub()->OnKeyChanges(changes);
+}
+
+void Server::OnGroup(const PeerCounts& peers, absl::Span<const KeyChange> changes) {
+  port_->hub()->OnGroup(peers, changes);
 }
 
 bool Server::AreTunnelsFailing() const {

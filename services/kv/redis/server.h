@@ -18,7 +18,7 @@
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "services/common/address.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/kv/redis/session/options.h"
 #include "services/security/tls.h"
 #include "services/server/connection_guard.h"
@@ -56,8 +56,9 @@ class Server : public prometheus::Collectable {
   // latest after timeout_ms. Returns when the driver has no more work of this port.
   void Drain(int64_t timeout_ms);
 
-  // For DriverOptions::on_group.
-  void OnGroup(const PeerCounts& peers, GroupChanges changes);
+  // For DriverOptions::on_key_changes and on_group.
+  void OnKeyChanges(absl::Span<const KeyChange> changes);
+  void OnGroup(const PeerCounts& peers, absl::Span<const KeyChange> changes);
   // For DriverOptions::on_publish.
   void OnPublish();
   // Whether new clients wait, because the node cannot pass them on to its primary.

@@ -388,8 +388,11 @@ absl::Status Node::Open() {
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
-  driver_options.on_group = [this](const PeerCounts& peers, GroupChanges changes) {
-    if (redis_server_ != nullptr) redis_server_->OnGroup(peers, std::move(changes));
+  driver_options.on_key_changes = [this](absl::Span<const KeyChange> changes) {
+    if (redis_server_ != nullptr) redis_server_->OnKeyChanges(changes);
+  };
+  driver_options.on_group = [this](const PeerCounts& peers, absl::Span<const KeyChange> changes) {
+    if (redis_server_ != nullptr) redis_server_->OnGroup(peers, changes);
   };
   driver_options.on_publish = [this] {
     if (redis_server_ != nullptr) redis_server_->OnPublish();

@@ -5,6 +5,14 @@
 
 namespace lamppost::kv {
 
+std::vector<KeyHash> WrittenKeys(absl::Span<const KeyChange> changes) {
+  std::vector<KeyHash> keys;
+  for (const KeyChange& change : changes) {
+    if (change.is_written) keys.push_back(HashOfKey(change.key));
+  }
+  return keys;
+}
+
 void UnconfirmedKeys::Add(Commit commit, const Route& route) {
   // A replica runs no commands, and flushes all of its data with the epoch that makes it the primary.
   if (route.kind == Route::Kind::kTunnel) commit.keys.clear();

@@ -17,15 +17,19 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/types/span.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/store/key_set.h"
+#include "services/kv/core/value/key_changes.h"
 
 namespace lamppost::kv {
+
+std::vector<KeyHash> WrittenKeys(absl::Span<const KeyChange> changes);
 
 class UnconfirmedKeys {
  public:
   struct Commit {
-    std::vector<KeyHash> keys;  // Output::changed_keys.
+    std::vector<KeyHash> keys;  // WrittenKeys of its output.
     uint64_t flush = 0;         // CommitPipeline::awaited_by_next_writes.
     uint64_t position = 0;      // Failover::position; 0 without a Failover.
   };

@@ -30,8 +30,8 @@ absl::Status DataSet::Load() {
 
 void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   constexpr uint64_t kCleanUpDelayMs = 50;
-  group_->changes_state |= table_.WriteTo(batch, &group_->output.grown_keys);
-  group_->output.changed_keys = table_.TakeChangedKeys();
+  group_->changes_state |= table_.WriteTo(batch);
+  group_->output.key_changes = table_.key_changes()->Take();
   const bool has_only_undo_log = batch->empty() && !group_->changes_state;
   if (has_only_undo_log && may_delay_clean_up && group_->now_ms < clean_up_due_ms_) return;
   clean_up_due_ms_ = group_->now_ms + kCleanUpDelayMs;

@@ -11,9 +11,8 @@
 #include "absl/status/status.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/tracer.h"
-#include "services/kv/core/store/key_set.h"
 #include "services/kv/core/store/proposal.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -36,8 +35,7 @@ struct Output {
   // The batch has a write with a request id. If a peer had that write and this node lost the id, a retry
   // would apply it again.
   bool has_unrepeatable_write = false;
-  // The clients' keys with new versions, except for removals of expired values. An element counts as its key.
-  std::vector<KeyHash> changed_keys;
+  std::vector<KeyChange> key_changes;
   std::vector<OutgoingMessage> messages;
   std::vector<OutgoingAnswer> answers;
   std::vector<Reply> replies;
@@ -46,9 +44,6 @@ struct Output {
   std::vector<std::string> notes;     // For the log.
   std::vector<std::string> warnings;  // For the log, with higher severity.
   Tracer::Points trace;               // While the replica is traced.
-  std::vector<KeyEvent> key_events;   // See Replica::ReportKeyEvents.
-  // The keys of lists, sorted sets and streams that show new elements after the commit.
-  std::vector<std::string> grown_keys;
   // The group has used a committed value that expires at this time. Until the commit, no read may see a
   // time this late, because the value may have been extended.
   uint64_t next_expiry_unix_ms = UINT64_MAX;

@@ -365,10 +365,9 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
   node_.Received(message, refusal);
   if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
-    const std::vector<KeyEvent>* const events = data_.table()->key_events();
-    const size_t first_key_event = events == nullptr ? 0 : events->size();
+    const size_t first_key_change = key_changes()->Seal();
     refusal = Merge(link, message);
-    MergeSiblings(first_key_event);
+    MergeSiblings(first_key_change);
   }
   receiver_.Answer(link, message, refusal, data_.PartiallySyncedOf(sender));
 }
@@ -428,7 +427,7 @@ void Replica::OnLoss(const std::string& key, const Version& winner, const Versio
 
 // Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
 // never receives one of the siblings gets the result in the catch-up that covers that sibling.
-void Replica::MergeSiblings(size_t first_key_event) {
+void Replica::MergeSiblings(size_t first_key_change) {
   const std::map<std::string, Merger::Siblings> siblings = merger_.TakeSiblings();
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
@@ -458,20 +457,21 @@ void Replica::MergeSiblings(size_t first_key_event) {
     LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
     ++merges_;
   }
-  CorrectKeyEvents(first_key_event, siblings);
+  CorrectKeyEvents(first_key_change, siblings);
 }
 
 // Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
 void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings) {
-  std::vector<KeyEvent>* const events = data_.table()->key_events();
-  if (events == nullptr || siblings.empty()) return;
-  const auto is_sibling = [&](const KeyEvent& event) {
-    return !IsCollection(event.collection) && siblings.contains(event.key);
-  };
-  events->erase(std::remove_if(events->begin() + static_cast<ptrdiff_t>(first), events->end(), is_sibling),
-                events->end());
-  for (const auto& [key, versions] : siblings)
-    AppendKeyEvents(key, &versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms, events);
+  if (!key_changes()->has_events() || siblings.empty()) return;
+  for (KeyChange& change : key_changes()->From(first)) {
+    if (siblings.contains(change.key))
+      std::erase_if(change.events, [](const KeyEvent& event) { return !IsCollection(event.collection); });
+  }
+  for (const auto& [key, versions] : siblings) {
+    if (!IsClientKey(key)) continue;
+    AppendKeyEvents(&versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms,
+                    &key_changes()->Of(key).events);
+  }
 }
 
 void Replica::SetFence(uint64_t fence) {
@@ -492,13 +492,12 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
     const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
     merger_.Restore(key, std::exchange(step.before, std::nullopt));
     for (Version& received : step.received) {
-      const std::vector<KeyEvent>* const events = data_.table()->key_events();
-      const size_t first_key_event = events == nullptr ? 0 : events->size();
+      const size_t first_key_change = key_changes()->Seal();
       merger_.MergeAgain({key, std::move(received)},
                          [this](const std::string& key, const Version& winner, const Version& loser) {
                            OnLoss(key, winner, loser);
                          });
-      MergeSiblings(first_key_event);
+      MergeSiblings(first_key_change);
     }
     if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
   }
@@ -734,7 +733,6 @@ Output Replica::TakeOutput() {
     group_.changes_state = false;
   }
   group_.output.next_expiry_unix_ms = data_.table()->NextExpiryInGroup(group_.unix_ms);
-  group_.output.key_events = data_.table()->TakeKeyEvents();
   data_.table()->ReleaseLargeGroup();
   if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
   return std::exchange(group_.output, Output());

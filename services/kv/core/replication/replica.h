@@ -160,8 +160,8 @@ class Replica {
   // Adds trace events to the outputs. The node behaves the same and issues the same counters either way.
   void StartTrace() { node_.tracer()->Start(); }
   void StopTrace() { node_.tracer()->Stop(); }
-  // Switches Output::key_events on or off.
-  void ReportKeyEvents(bool is_on) { data_.table()->ReportKeyEvents(is_on); }
+  // The entries of Output::key_changes so far.
+  KeyChanges* key_changes() { return data_.table()->key_changes(); }
   // Lets the simulator see the versions that a group writes or receives, even if it replaces them again.
   void ObserveMerges(Table::MergeObserver observer) { data_.table()->ObserveMerges(std::move(observer)); }
   // Sets a function that runs every few milliseconds while a group works. It must not use the data.
@@ -260,7 +260,7 @@ class Replica {
   Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
-  void MergeSiblings(size_t first_key_event);
+  void MergeSiblings(size_t first_key_change);
   void CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings);
   void EndFillingIfComplete();
   void CompleteAnswers();

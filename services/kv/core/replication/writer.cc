@@ -34,6 +34,12 @@ void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
   }
 }
 
+// The table cannot tell a rewrite from a change, because it does not compare the contents of versions.
+void MarkAsRewrite(KeyChange* change) {
+  change->is_modified = false;
+  std::erase_if(change->events, [](const KeyEvent& event) { return event.kind != KeyEvent::Kind::kExpired; });
+}
+
 bool WritesMap(const Operation& operation) {
   const auto* put = operation.As<action::Put>();
   return put != nullptr ? IsCollection(put->value.kind) : operation.Is<action::ChangeFields>();
@@ -310,6 +316,7 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   const uint64_t counter = result.version.counter;
   const CausalContext& causal_context = open_event_->causal_context;
   written.entries.reserve(steps.size());
+  table_->key_changes()->Seal();
   for (Step& step : steps) {
     Operation& operation = *step.operation;
     KeyedVersion& entry = (step.revises_header ? written.revised_headers : written.entries).emplace_back();
@@ -324,6 +331,7 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
       if (operation.Is<action::Expire>()) result.expires_unix_ms = version.expires_unix_ms;
     }
     Stage(step, entry, is_logged);
+    if (operation.is_rewrite) MarkAsRewrite(&table_->key_changes()->Of(OwnerOf(key)));
   }
   if (!proposal.is_undoable || !tag.id.empty()) EndEvent();
   data_->NoteWritten(result.version);

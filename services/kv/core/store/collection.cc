@@ -183,11 +183,22 @@ Collection::Page Collection::ReadPage(uint64_t position, size_t bytes_max) const
   return page;
 }
 
+void Collection::Touch() {
+  is_touched_ = true;
+  transaction_->Touch(key_);
+}
+
+// As in Redis, a field of a map counts as changed even by the value that it has.
+bool Collection::IsRewrite(const std::string& name, const Value& value) const {
+  return kind_ == Value::Kind::kSet || (kind_ == Value::Kind::kSortedSet && Find(name) == value);
+}
+
 bool Collection::Write(const std::string& name, std::optional<Value> value,
                        const std::optional<Delta>& delta) {
   if (value) transaction_->Fail(CheckKey(key_));
   const bool existed = Contains(name);
   if (!transaction_->status().ok() || (!value && !existed)) return false;
+  if (!is_touched_ && !(value && existed && IsRewrite(name, *value))) Touch();
   if (!value) --size_;
   if (!existed) ++size_;
   has_stream_ |= kind_ == Value::Kind::kStream;
@@ -238,6 +249,7 @@ void Collection::SetStream(const StreamState& stream) {
   stream_ = stream;
   has_stream_ = true;
   is_stream_changed_ = true;
+  Touch();
 }
 
 // A tombstone costs at most as much as a new element, because the undo log copies the record that it

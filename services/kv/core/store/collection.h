@@ -119,6 +119,9 @@ class Collection {
   // The result points into the arguments.
   std::optional<IndexEntry> FindEntry(absl::string_view name, std::string* buffer) const;
   Value ValueOf(const IndexEntry& entry) const;
+  void Touch();
+  // Whether putting this value leaves an element as it is. REQUIRES: the element exists.
+  bool IsRewrite(const std::string& name, const Value& value) const;
   // Returns whether the element existed.
   bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
   bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
@@ -146,6 +149,7 @@ class Collection {
   bool has_stream_ = false;
   bool is_stream_changed_ = false;
   bool is_taken_ = false;
+  bool is_touched_ = false;     // As in Transaction::Touch.
   bool is_recounting_ = false;  // The index is incomplete, so only Exists is known.
   bool was_emptied_ = false;    // The transaction resets it when it has removed the expiry.
 };

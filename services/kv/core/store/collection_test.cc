@@ -283,7 +283,7 @@ TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
       if (key == "k") received_sizes.push_back(AmendmentsOf(version).size);
     });
   });
-  cluster_.Run(0, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  cluster_.Run(0, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
   Transact(0, {pop, push("d"), push("e"), fail, pop, push("f")});
   ExpectConverged();
   EXPECT_EQ(received_sizes, std::vector<uint64_t>{4});

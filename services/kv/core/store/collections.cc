@@ -101,8 +101,13 @@ void Collections::Count(Loaded* collection, const Version& version, const Hash12
     counters = {std::min(counters.oldest, write.counter), std::max(counters.newest, write.counter)};
   }
   state.indexed_hash = Add(state.indexed_hash, part);
-  if (state.has_header) Show(*collection, part);
-  collection->has_grown = true;
+  if (!state.has_header) return;
+  Show(*collection, part);
+  AnnounceGrowth(*collection);
+}
+
+void Collections::AnnounceGrowth(const Loaded& collection) {
+  if (!HasFields(collection.kind)) table_->key_changes()->Of(collection.key).has_grown = true;
 }
 
 // For an empty index, it only resets the bounds of the writes.
@@ -119,11 +124,11 @@ void Collections::StartGeneration(Loaded* collection) {
 
 void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
                          const Timestamp& version) {
-  std::vector<KeyEvent>* const events = table_->key_events();
-  if (events == nullptr || !collection->state.has_header) return;
-  KeyEvent event{collection->key, kind, collection->kind};
-  const bool is_repeated = std::exchange(collection->reported, version) == version && !events->empty() &&
-                           events->back().key == event.key && events->back().kind == kind;
+  if (!table_->key_changes()->has_events() || !collection->state.has_header) return;
+  std::vector<KeyEvent>& events = table_->key_changes()->Of(collection->key).events;
+  KeyEvent event{kind, collection->kind};
+  const bool is_repeated = std::exchange(collection->reported, version) == version && !events.empty() &&
+                           events.back().kind == kind;
   if (is_repeated) return;
   const auto has_any = [&](const KeyRange& range, Direction direction) {
     bool is_found = false;
@@ -136,10 +141,10 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
     const bool is_last = !has_any({absl::StrCat(name, kSweepPrefix), ""}, Direction::kBackward);
     // A single element was pushed to the side that its name shows, and a queue pops it at the other side.
     const bool prefers_first = (name[0] == '\0') == (kind == KeyEvent::Kind::kElementsAdded);
-    if (is_last) event.place = KeyEvent::Place::kLast;
-    if (is_first && (!is_last || prefers_first)) event.place = KeyEvent::Place::kFirst;
+    if (is_last) event.position = KeyEvent::Position::kLast;
+    if (is_first && (!is_last || prefers_first)) event.position = KeyEvent::Position::kFirst;
   }
-  events->push_back(std::move(event));
+  events.push_back(event);
 }
 
 // Lets the sweep visit an element that has dead writes.
@@ -185,9 +190,11 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
   if (after == nullptr || version != collection->taken)
     Report(collection, KeyEvent::Kind::kElementsRemoved, element.name, version);
   if (index.size() == 0) StartGeneration(collection);
-  std::vector<KeyEvent>* const events = table_->key_events();
-  if (events != nullptr && collection->IsEmptied())
-    events->push_back({collection->key, KeyEvent::Kind::kDeleted});
+  if (!state.has_header) return;
+  KeyChanges* const changes = table_->key_changes();
+  KeyChange& change = changes->Of(collection->key);
+  change.is_modified = true;  // Also if the element was dropped, and so has no new version.
+  if (changes->has_events() && collection->IsEmptied()) change.events.push_back({KeyEvent::Kind::kDeleted});
 }
 
 // | the indexed elements            | the index      | a recount follows                        |
@@ -222,8 +229,9 @@ void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) 
   RepeatSweep();
   if (!has_header) return Hide(*collection, state.indexed_hash);
   Show(*collection, state.indexed_hash);
-  collection->has_grown = true;
-  if (collection->index.size() > 0) Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
+  if (collection->index.size() == 0) return;
+  AnnounceGrowth(*collection);
+  Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
 }
 
 // Later versions of another type do not come here. The sweep reads their cutoff.
@@ -399,7 +407,7 @@ void Collections::Schedule(const Loaded& collection, std::map<std::string, std::
   RepeatSweep();
 }
 
-bool Collections::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
+bool Collections::WriteTo(WriteBatch* batch) {
   constexpr size_t kStepsForACollection = 16;
   bool has_changes = false;
   std::map<std::string, std::string> sweep_lists;
@@ -414,9 +422,6 @@ bool Collections::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_key
       batch->Remove(Space::kIndex, prefix);
     }
     collection.index.WriteTo(batch);
-    if (grown_keys != nullptr && collection.has_grown && collection.state.has_header &&
-        !HasFields(collection.kind))
-      grown_keys->push_back(collection.key);
   }
   for (const auto& [sweep_key, kinds] : sweep_lists) {
     if (kinds.empty()) {

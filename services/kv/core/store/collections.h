@@ -23,7 +23,7 @@
 #include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/element.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 
 namespace lamppost::kv {
 
@@ -44,7 +44,6 @@ class Collections {
     bool was_emptied = false;
     bool needed_sweep = false;
     bool is_changed = false;
-    bool has_grown = false;
     Timestamp reported = {};  // The version of the latest key event since the header was written.
     Timestamp taken = {};     // The version of the latest take, whose removals have no key events.
 
@@ -90,9 +89,8 @@ class Collections {
   // Lets the next sweep run although nothing has changed here.
   void RepeatSweep() { swept_stable_counter_.reset(); }
 
-  // Moves all changes into the batch, and returns whether there are any. Adds the keys of the lists, sorted
-  // sets and streams that show new elements to `grown_keys`, unless that is null.
-  bool WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys);
+  // Moves all changes into the batch, and returns whether there are any.
+  bool WriteTo(WriteBatch* batch);
 
  private:
   Loaded* Load(absl::string_view key, Value::Kind kind);
@@ -104,6 +102,7 @@ class Collections {
   void SetHeader(Loaded* collection, bool has_header, Cutoff cutoff);
   void SetCutoff(Loaded* collection, Cutoff cutoff);
   void Recount(Loaded* collection, size_t* budget);
+  void AnnounceGrowth(const Loaded& collection);
   void Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name, const Timestamp& version);
   // Returns false if the budget has ended before the work.
   bool Visit(Loaded* collection, const SweepLimits& limits, size_t* budget);

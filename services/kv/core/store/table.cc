@@ -291,7 +291,7 @@ absl::Status Table::Drop(const std::string& key) {
   if (!(*slot)->now->is_tombstone) {
     if (absl::Status status = ReadHeaderOf(key, this); !status.ok()) return status;
   }
-  AddKeyEvents(*slot, nullptr, /*now_unix_ms=*/0);
+  if (!(*slot)->now->is_tombstone && IsClientKey(key)) Announce(*slot, nullptr, /*now_unix_ms=*/0);
   const std::optional<VersionSummary> before = (*slot)->now;
   Clear(*slot);
   UpdateCollections(**slot, before, nullptr);
@@ -299,13 +299,17 @@ absl::Status Table::Drop(const std::string& key) {
 }
 
 // An unreadable version counts as none.
-void Table::AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms) {
-  if (!reports_key_events_ || !IsClientKey(slot->key)) return;
+void Table::Announce(Slot* slot, const Version* after, uint64_t now_unix_ms) {
+  KeyChange& change = key_changes_.Of(OwnerOf(slot->key));
+  const bool removes_expired = after != nullptr && after->replaces_expired;
+  change.is_written |= after != nullptr && !removes_expired;
+  change.is_modified |= !removes_expired;
+  if (!key_changes_.has_events() || !IsClientKey(slot->key)) return;
   const Version* before = Decoded(slot).value_or(nullptr);
   if (before != nullptr && before->IsHeader() &&
       collections_.Find(slot->key, before->value->kind)->IsEmptied())
     before = nullptr;
-  AppendKeyEvents(slot->key, before, after, now_unix_ms, &key_events_);
+  AppendKeyEvents(before, after, now_unix_ms, &change.events);
 }
 
 uint64_t* Table::CountOf(const Slot& slot) {
@@ -389,19 +393,17 @@ void Table::ReportReplacedElement(Slot* slot, const Version& successor, const Ar
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
   NoteProgress(StepsForARecord(version.value ? version.value->bytes.size() : 0));
-  if (!version.replaces_expired && !IsSystemKey(slot->key)) {
-    const KeyHash hash = HashOfKey(OwnerOf(slot->key));
-    if (changed_keys_.empty() || changed_keys_.back() != hash) changed_keys_.push_back(hash);
-  }
-  AddKeyEvents(slot, &version, arrival.unix_ms);
+  if (!IsSystemKey(slot->key)) Announce(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
   if (element_observer_ && before && !before->is_tombstone) ReportReplacedElement(slot, version, arrival);
   // A version from a peer may have extended the value in time.
   const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
   if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&
       (version.replaces_expired || before->expires_unix_ms <= now_unix_ms) &&
-      !(IsCollection(before->kind) && collections_.Find(slot->key, before->kind)->IsEmptied()))
+      !(IsCollection(before->kind) && collections_.Find(slot->key, before->kind)->IsEmptied())) {
     counts_.AddExpired();
+    key_changes_.Of(slot->key).expired_unix_ms = before->expires_unix_ms;
+  }
   std::string memory = slot->record.size() <= kKeptBytesMax ? std::move(slot->record) : "";
   Clear(slot);
   const uint64_t extension_ms = ExtensionOf(*slot, version);
@@ -527,7 +529,7 @@ bool Table::WriteTombstoneLists(WriteBatch* batch) {
   return has_removals || counter != 0;
 }
 
-bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
+bool Table::WriteTo(WriteBatch* batch) {
   batch->Reserve(slots_.size());
   AddStagedChanges(&counts_);
   counts_.WriteTo(batch);
@@ -545,7 +547,7 @@ bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
     stored_dictionary_size_ = dictionary_size;
   }
   const bool has_lists = WriteTombstoneLists(batch);
-  return collections_.WriteTo(batch, grown_keys) || has_lists;
+  return collections_.WriteTo(batch) || has_lists;
 }
 
 void Table::ReleaseLargeGroup() {
@@ -563,7 +565,7 @@ void Table::ReleaseLargeGroup() {
 
 void Table::Committed() {
   const size_t count = slots_.size();
-  changed_keys_.clear();
+  key_changes_.Take();
   slot_of_.clear();
   slot_of_.reserve(count);
   constexpr size_t kSpareSlotsMax = 4096;

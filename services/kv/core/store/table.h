@@ -33,11 +33,10 @@
 #include "services/kv/core/store/collections.h"
 #include "services/kv/core/store/expiry_search.h"
 #include "services/kv/core/store/key_counts.h"
-#include "services/kv/core/store/key_set.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/write_log.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
 
@@ -83,8 +82,6 @@ class Table {
   // taken.
   uint64_t read_bytes() const { return read_bytes_; }
   bool Keeps(absl::string_view key) const { return slot_of_.contains(key); }
-  // Returns Output::changed_keys for this group.
-  std::vector<KeyHash> TakeChangedKeys() { return std::exchange(changed_keys_, {}); }
 
   // Reads the keys together, which makes the following calls for them faster.
   void Prefetch(absl::Span<const absl::string_view> keys);
@@ -151,10 +148,9 @@ class Table {
   void ExtendFloor(const VersionVector& finished) { encoder_.ExtendFloor(finished); }
 
   // Moves all staged changes into the batch. If there are any, the batch must also store the state; the
-  // result says whether the indexes have changed it. grown_keys: see Collections::WriteTo. Until
-  // Committed, do not read or change any key. Do not commit the batch unless the status of the collections is
-  // OK.
-  bool WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys = nullptr);
+  // result says whether the indexes have changed it. Until Committed, do not read or change any key. Do not
+  // commit the batch unless the status of the collections is OK.
+  bool WriteTo(WriteBatch* batch);
   // If the group has used many or large keys, frees their memory before the commit needs its own. Only
   // Committed may follow.
   void ReleaseLargeGroup();
@@ -189,11 +185,8 @@ class Table {
   std::vector<std::string> TakeChangedSystemKeys() { return std::exchange(changed_system_keys_, {}); }
   bool HasChangedSystemKeys() const { return !changed_system_keys_.empty(); }
 
-  // While it is on, the table collects the events of all changes. TakeKeyEvents returns the new ones.
-  void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
-  std::vector<KeyEvent> TakeKeyEvents() { return std::exchange(key_events_, {}); }
-  // The events so far; null while reporting is off. The caller may correct them.
-  std::vector<KeyEvent>* key_events() { return reports_key_events_ ? &key_events_ : nullptr; }
+  // The changes of this group so far. The caller may correct them, and take them before Committed.
+  KeyChanges* key_changes() { return &key_changes_; }
 
  private:
   // The fields of a version that an overwrite needs.
@@ -233,7 +226,8 @@ class Table {
   absl::StatusOr<const Version*> Decoded(Slot* slot);
   // Returns the argument `current` of MergeVersions.
   absl::StatusOr<const Version*> CurrentFor(const Version& incoming, Slot* slot);
-  void AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms);
+  // Call it before `after`, which may be null, replaces the present version.
+  void Announce(Slot* slot, const Version* after, uint64_t now_unix_ms);
   std::optional<Timestamp> TimestampIn(const Slot& slot) const;
   void Report(const Slot& slot, Version version, const Arrival& arrival) const;
   const Origin& OriginOf(const VersionSummary& summary) const {
@@ -275,7 +269,6 @@ class Table {
   size_t unreported_steps_ = 0;
   uint64_t command_bytes_max_ = UINT64_MAX;
   uint64_t read_bytes_ = 0;
-  std::vector<KeyHash> changed_keys_;
   std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
   std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.
   absl::flat_hash_map<absl::string_view, Slot*> slot_of_;  // Only for lookups; the order is never used.
@@ -284,8 +277,7 @@ class Table {
   uint64_t system_tombstones_ = 0;
   std::vector<std::pair<std::string, std::string>> shortened_lists_;  // Their keys and new values.
   std::vector<std::string> changed_system_keys_;
-  bool reports_key_events_ = false;
-  std::vector<KeyEvent> key_events_;
+  KeyChanges key_changes_;
 };
 
 }  // namespace lamppost::kv

@@ -131,6 +131,7 @@ Value Transaction::ReadElement(const std::string& stored_key) {
 }
 
 Transaction::Key* Transaction::Load(const std::string& key) {
+  if (!status_.ok() && !keys_.contains(key)) return &(absent_ = {});
   const auto [it, is_new] = keys_.try_emplace(key);
   if (is_new) {
     RecordKey(key);
@@ -249,21 +250,17 @@ KeyCounts Transaction::CountKeys(size_t visits_max) {
   return counts;
 }
 
-Timestamp Transaction::VersionOf(const std::string& key) {
+bool Transaction::HasExpiredSince(const std::string& key, uint64_t unix_ms) {
   RecordKey(key);
   NoteProgress(kStepsForALookup);
-  if (!status_.ok() || !CheckKey(key).ok()) return {};
-  if (table_ != nullptr) {
-    const absl::StatusOr<bool> has_value = table_->HasValue(key, now_unix_ms_);
-    Fail(has_value.status());
-    return has_value.value_or(false) ? **table_->TimestampOf(key) : Timestamp();  // HasValue has read it.
-  }
-  const absl::StatusOr<std::optional<Version>> version = VersionReader(store_).Get(key);
-  Fail(version.status());
-  if (!version.ok() || !*version || (*version)->IsTombstone()) return {};
-  NoteProgress((*version)->value->bytes.size() / kBytesInAStep);
-  const bool has_value = (*version)->IsHeader() ? Read(key).HasValue() : !(*version)->IsExpired(now_unix_ms_);
-  return has_value ? (*version)->timestamp : Timestamp();
+  if (!status_.ok() || !CheckKey(key).ok()) return false;
+  const absl::StatusOr<bool> had_value = table_->HasValue(key, unix_ms);
+  Fail(had_value.status());
+  return had_value.value_or(false) && !*table_->HasValue(key, now_unix_ms_);  // It has just been read.
+}
+
+void Transaction::Touch(const std::string& key) {
+  if (status_.ok()) keys_.at(key).is_touched = true;
 }
 
 // Merges the keys of the store with those that this transaction knows, which include the table's changes.
@@ -323,9 +320,13 @@ Transaction::Key* Transaction::Replace(const std::string& key, std::optional<Ite
 
 void Transaction::Put(const std::string& key, Item item) {
   Fail(CheckKey(key));
-  if (item.expires_unix_ms != 0 && item.expires_unix_ms <= now_unix_ms_) return Delete(key);
+  if (item.expires_unix_ms != 0 && item.expires_unix_ms <= now_unix_ms_) {
+    Delete(key);
+    return Touch(key);
+  }
   if (!status_.ok()) return;
   Key* const written = Replace(key, std::move(item));
+  written->is_touched = true;
   Value& value = written->item->value;
   if (!IsCollection(value.kind)) return;
   written->collection = Collection::Empty(this, key, value.kind);
@@ -356,13 +357,16 @@ void Transaction::PutOrRenew(const std::string& key, Item item) {
   written.had_expiry = true;
   written.changes_expiry = true;
   written.is_renewed = true;
+  written.is_touched = true;
 }
 
 void Transaction::Delete(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return;
   const auto read = keys_.find(key);
   const bool may_take = read != keys_.end() && read->second.collection != nullptr && !read->second.is_base;
-  if (!may_take || !read->second.collection->Take()) Replace(key, std::nullopt);
+  if (may_take && read->second.collection->Take()) return;
+  const bool has_value = Exists(key);
+  Replace(key, std::nullopt)->is_touched |= has_value;
 }
 
 absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t delta) {
@@ -378,6 +382,7 @@ absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t d
   }
   written->item->value = {Value::Kind::kText, absl::StrCat(*sum)};
   written->delta = written->delta.value_or(0) + delta;
+  written->is_touched = true;
   return sum;
 }
 
@@ -385,18 +390,17 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
   Key* const written = Load(key);
   if (!written->HasValue()) return;
   if (expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms_) return Delete(key);
+  written->is_touched |= expires_unix_ms != 0 || written->item->expires_unix_ms != 0;
   written->item->expires_unix_ms = expires_unix_ms;
   written->changes_expiry = expires_unix_ms != 0 || written->had_expiry;
 }
 
 // Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
 // Put. An emptied collection keeps its expiry in its header: removing it would outlast the expiry of
-// concurrent elements.
+// concurrent elements. REQUIRES: NeedsOperations.
 void Transaction::AppendOperations(std::string name, Key key, std::vector<Operation>* operations) {
-  key.DropExpiryIfEmptied();
   const auto append = [&](Action action) { operations->emplace_back(std::move(name), std::move(action)); };
   if (key.is_base && !key.HasValue()) return append(action::Delete());
-  if (!key.IsWritten() || (!key.had_value && !key.HasValue())) return;
   const Expiry final_expiry = Expiry::At(key.item->expires_unix_ms);
   std::optional<ExpiryChange> expiry;
   if (key.is_base ? !final_expiry.IsNever() : key.changes_expiry && key.HasValue())
@@ -417,7 +421,17 @@ absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_
   std::vector<Operation> operations;
   while (!keys_.empty()) {
     auto entry = keys_.extract(keys_.begin());
-    AppendOperations(std::move(entry.key()), std::move(entry.mapped()), &operations);
+    Key& key = entry.mapped();
+    key.DropExpiryIfEmptied();
+    // Without a writer, the caller may still change the operations, or drop them.
+    const bool is_rewrite = writer_ != nullptr && !key.is_touched;
+    size_t next = operations.size();
+    if (key.NeedsOperations()) {
+      AppendOperations(std::move(entry.key()), std::move(key), &operations);
+    } else if (writer_ != nullptr && key.is_touched) {
+      table_->key_changes()->Of(entry.key()).is_modified = true;
+    }
+    for (; next < operations.size(); ++next) operations[next].is_rewrite = is_rewrite;
   }
   for (const Operation& operation : operations) {
     if (absl::Status status = CheckContentOf(operation, value_bytes_max); !status.ok()) return status;

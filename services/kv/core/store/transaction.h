@@ -119,8 +119,8 @@ class Transaction {
   ListNames* list_names();
   // As Find, without keeping the value.
   bool Exists(const std::string& key);
-  // Returns the timestamp of the key's value before this transaction; its counter is 0 if there is no value.
-  Timestamp VersionOf(const std::string& key);
+  // Whether the key's value before this transaction has expired after this time. REQUIRES: there is a table.
+  bool HasExpiredSince(const std::string& key, uint64_t unix_ms);
   using Visit = absl::FunctionRef<bool(absl::string_view key, Value::Kind kind, uint64_t expires_unix_ms)>;
   // Calls `visit` for the keys with a value in ascending order, until it returns false or until visits_max
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
@@ -165,6 +165,11 @@ class Transaction {
   // No effect if the key has no value. Otherwise as for Put.
   void SetExpiry(const std::string& key, uint64_t expires_unix_ms);
 
+  // Lets the key count as modified (KeyChange::is_modified), although the transaction may leave it as it is.
+  // Each write that changes a key does so, even if a later one takes the change back. REQUIRES: the
+  // transaction has read or written the key.
+  void Touch(const std::string& key);
+
   // Ends the transaction. Returns status(), or errors as for CheckContentOf. The result may be empty.
   absl::StatusOr<std::vector<Operation>> TakeOperations(size_t value_bytes_max);
 
@@ -180,12 +185,14 @@ class Transaction {
     bool is_base = false;  // Put or deleted, which makes the next three irrelevant.
     std::optional<absl::int128> delta;
     bool changes_expiry = false;
-    bool is_renewed = false;     // Implies changes_expiry.
+    bool is_renewed = false;  // Implies changes_expiry.
+    bool is_touched = false;
     uint64_t counted_bytes = 0;  // See CountVersion.
 
     bool HasValue() const { return item && (collection == nullptr || collection->Exists()); }
     bool HasChangedElements() const { return collection != nullptr && collection->IsChanged(); }
     bool IsWritten() const { return is_base || delta || changes_expiry || HasChangedElements(); }
+    bool NeedsOperations() const { return is_base || (IsWritten() && (had_value || HasValue())); }
     // Call it before each use.
     void DropExpiryIfEmptied();
   };
@@ -212,6 +219,7 @@ class Transaction {
   KeySet* used_keys_ = nullptr;
   std::optional<ListNames> list_names_;  // Only without a writer.
   std::map<std::string, Key> keys_;
+  Key absent_;  // Stands for all further keys after an error.
   bool has_scanned_ = false;
   bool scans_to_delete_ = false;
   uint64_t memory_bytes_max_ = UINT64_MAX;

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/transaction_fixture.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -141,13 +141,13 @@ TEST_F(TakeTest, IsOneDeletionForSubscribersAtEachNode) {
            }});
   Settle();
   for (const testing::NodeIndex node : {0, 1})
-    cluster_.Run(node, [](Replica* replica) { replica->ReportKeyEvents(true); });
+    cluster_.Run(node, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
   Transact(0, {[](Transaction* t) {
              ReadJobs(t, 3);
              t->Delete("q");
            }});
   Settle();
-  EXPECT_EQ(recorder_.key_events, std::vector<KeyEvent>(2, {"q", KeyEvent::Kind::kDeleted}));
+  EXPECT_EQ(recorder_.key_events, testing::Recorder::KeyEvents(2, {"q", KeyEvent::Kind::kDeleted}));
 }
 
 TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
@@ -165,11 +165,11 @@ TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
              ASSERT_TRUE(t->Increment("count", 1).ok());
              for (const char* key : {"deleted", "renewed"}) t->SetExpiry(key, 3 * kHourMs);
            }});
-  cluster_.Run(0, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  cluster_.Run(0, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
   Settle();
-  std::erase_if(recorder_.key_events, [](const KeyEvent& event) { return event.key == "other"; });
-  const std::vector<KeyEvent> expected = {{"count", KeyEvent::Kind::kIncremented},
-                                          {"renewed", KeyEvent::Kind::kExpirySet}};
+  std::erase_if(recorder_.key_events, [](const auto& event) { return event.first == "other"; });
+  const testing::Recorder::KeyEvents expected = {{"count", KeyEvent::Kind::kIncremented},
+                                                 {"renewed", KeyEvent::Kind::kExpirySet}};
   EXPECT_EQ(recorder_.key_events, expected);
 }
 

@@ -16,6 +16,7 @@ namespace lamppost::kv::testing {
 // Keeps the last answer and reply, and for each output its urgency and the state that it stored.
 class Recorder : public Observer {
  public:
+  using KeyEvents = std::vector<std::pair<std::string, KeyEvent::Kind>>;
   struct Commit {
     Urgency urgency;
     std::optional<State> state;
@@ -25,12 +26,14 @@ class Recorder : public Observer {
     outputs.push_back({output.urgency, StateIn(output.batch)});
     for (const OutgoingAnswer& answer : output.answers) last_answer = answer.answer;
     for (const Reply& reply : output.replies) last_reply = reply.result;
-    key_events.insert(key_events.end(), output.key_events.begin(), output.key_events.end());
+    for (const KeyChange& change : output.key_changes) {
+      for (const KeyEvent& event : change.events) key_events.emplace_back(change.key, event.kind);
+    }
   }
   void OnReceived(NodeIndex, const Packet&) override {}
 
   std::vector<Commit> outputs;
-  std::vector<KeyEvent> key_events;
+  KeyEvents key_events;
   SyncAnswer last_answer;
   absl::StatusOr<WriteResult> last_reply;
 

@@ -160,6 +160,9 @@ struct Operation {
   std::string key;
   Action action;
   WriteCondition condition;
+  // It leaves the key as it is at this node, and is only written to win against concurrent writes. Examples
+  // are the deletion of an absent key, and the addition of a present member.
+  bool is_rewrite = false;
 };
 
 // FAILED_PRECONDITION (CONDITION_FAILED). visible: the key's version if it has a value, otherwise null.

@@ -296,11 +296,11 @@ absl::Span<const Command> BitCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
       {"getbit", 3, kReads, kOneKey, GetBit},
-      {"setbit", 4, kReads | kWrites, kOneKey, SetBit},
+      {"setbit", 4, kReads | kWrites | kAdds, kOneKey, SetBit},
       {"bitcount", -2, kReads, kOneKey, BitCount},
       {"bitpos", -3, kReads, kOneKey, BitPos},
-      {"bitop", -4, kReads | kWrites, {2, -1, 1}, BitOp},
-      {"bitfield", -2, kReads | kWrites, kOneKey, BitFields<false>},
+      {"bitop", -4, kReads | kWrites | kAdds, {2, -1, 1}, BitOp},
+      {"bitfield", -2, kReads | kWrites | kAdds, kOneKey, BitFields<false>},
       {"bitfield_ro", -2, kReads, kOneKey, BitFields<true>},
   };
   return kCommands;

@@ -53,17 +53,9 @@ bool Command::Accepts(const Request& request) const {
   return arity >= 0 ? words == arity : words >= -arity;
 }
 
-int Command::FlagsFor(const Request& request) const {
-  const auto has = [&](size_t first, absl::string_view word) {
-    return request.size() > first &&
-           std::any_of(request.begin() + first, request.end(),
-                       [&](const std::string& each) { return absl::EqualsIgnoreCase(each, word); });
-  };
-  if (name == "set" && has(3, "get")) return flags | kReads;
-  if (name == "sort" && has(2, "store")) return flags | kWrites;
-  if (name == "script" && absl::EqualsIgnoreCase(request[1], "flush")) return flags | kWrites;
-  if (name == "script" && absl::EqualsIgnoreCase(request[1], "kill")) return kAdministers;
-  return flags;
+bool HasOption(const Request& request, size_t first, absl::string_view word) {
+  return std::any_of(request.begin() + std::min(first, request.size()), request.end(),
+                     [&](const std::string& each) { return absl::EqualsIgnoreCase(each, word); });
 }
 
 uint64_t RunMeasured(const Command& command, const Call& call) {
@@ -80,7 +72,7 @@ uint64_t RunMeasured(const Command& command, const Call& call) {
   const absl::Status& status = call.transaction.status();
   if (status.ok() ? call.reply.errors() > errors : !absl::IsAborted(status))
     ++command.statistics->failed_calls;
-  if ((command.flags & (Command::kWrites | Command::kScripts)) == 0 && command.keys.first != 0) {
+  if (!command.Has(Command::kNeedsDriver) && command.keys.first != 0) {
     call.context.hits += call.transaction.hits() - hits;
     call.context.misses += call.transaction.misses() - misses;
   }

@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <functional>
 #include <initializer_list>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -22,6 +23,7 @@
 #include "services/kv/redis/commands/scan_cursors.h"
 #include "services/kv/redis/commands/slow_log.h"
 #include "services/kv/redis/commands/subscriptions.h"
+#include "services/kv/redis/commands/watched_keys.h"
 #include "services/kv/redis/protocol/glob.h"
 #include "services/kv/redis/protocol/reply.h"
 #include "services/kv/redis/protocol/request_parser.h"
@@ -69,6 +71,8 @@ struct Block {
 struct Context {
   int rights = 0;  // Of Command::kRights.
   bool is_monitored = false;
+  bool is_refused = false;                    // The node may not serve.
+  std::shared_ptr<WatchedKeys::Watch> watch;  // Set for WATCH, and for the EXEC after it.
 
   KeySet keys;  // The reply waits for their unconfirmed writes.
   std::vector<Publication> publications;
@@ -119,16 +123,33 @@ struct CommandStatistics {
 };
 
 struct Command {
-  // The first three also name the roles that the client needs.
-  enum Flags : uint8_t {
-    kReads = 1,
-    kWrites = 2,
-    kAdministers = 4,
+  enum Flags : int {
+    // What it does. The first three also name the roles that the client needs.
+    kReads = 1 << 0,
+    kWrites = 1 << 1,
+    kAdministers = 1 << 2,
     kRights = kReads | kWrites | kAdministers,
-    kScans = 8,     // Can take long.
-    kAnyUser = 16,  // Needs no authentication.
-    kBlocks = 32,   // May call BlockOn.
-    kScripts = 64,  // Uses the sandbox, so it runs on the driver's thread even if it writes nothing.
+    kAdds = 1 << 3,     // May add data, so a full disk can fail it.
+    kScans = 1 << 4,    // Can take long.
+    kBlocks = 1 << 5,   // May call BlockOn.
+    kScripts = 1 << 6,  // Uses the sandbox.
+    kWatches = 1 << 7,  // Uses the WatchedKeys.
+    kNeedsDriver = kWrites | kScripts | kWatches,
+    kPubSub = 1 << 8,         // Concerns channels, not keys.
+    kSelects = 1 << 9,        // Changes the database.
+    kProbes = 1 << 10,        // Fails unless the node is healthy.
+    kExecutes = 1 << 11,      // Runs the queued commands.
+    kMovableKeys = 1 << 12,   // Has keys at other positions than `keys` tells.
+    kNeedsSession = 1 << 13,  // Has no `run`. CommandTable sets it.
+
+    // When it may run.
+    kAnyUser = 1 << 14,     // Without authentication.
+    kLoading = 1 << 15,     // While the node may not serve.
+    kSubscribed = 1 << 16,  // At a subscriber that speaks RESP2.
+    kUnqueued = 1 << 17,    // At once, even within MULTI.
+    kOvertakes = 1 << 18,   // In its session, before the earlier commands have finished.
+    kNoMulti = 1 << 19,     // Not within MULTI.
+    kNoScript = 1 << 20,    // Not within scripts. CommandTable sets it for kScripts and kNeedsSession.
   };
   // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
   struct Keys {
@@ -141,15 +162,19 @@ struct Command {
   int arity = 0;           // The number of words including the name; -N: at least N.
   int flags = 0;
   Keys keys = {};
-  void (*run)(const Call&) = nullptr;  // Null if the command needs its connection.
-  absl::string_view subcommands = {};  // In lower case, with spaces between.
+  void (*run)(const Call&) = nullptr;                     // Null if the command needs its connection.
+  absl::string_view subcommands = {};                     // In lower case, with spaces between.
+  int (*flags_for)(int flags, const Request&) = nullptr;  // Set if they depend on the arguments.
   // CommandTable sets these two.
   size_t index = 0;
   CommandStatistics* statistics = nullptr;
 
   bool Accepts(const Request& request) const;
   // Returns `flags`, adjusted to the options and the subcommand.
-  int FlagsFor(const Request& request) const;
+  int FlagsFor(const Request& request) const {
+    return flags_for == nullptr ? flags : flags_for(flags, request);
+  }
+  bool Has(int any_flags) const { return (flags & any_flags) != 0; }
 };
 
 inline constexpr Command::Keys kOneKey = {1, 1, 1};
@@ -167,6 +192,7 @@ absl::Span<const Command> BitCommands();
 absl::Span<const Command> HyperLogLogCommands();
 absl::Span<const Command> ScriptCommands();
 absl::Span<const Command> PubSubCommands();
+absl::Span<const Command> ServerCommands();
 void Sort(const Call& call);
 
 inline constexpr uint64_t kStepNs = 300;  // The time of a step of a Transaction.
@@ -177,6 +203,9 @@ uint64_t RunMeasured(const Command& command, const Call& call);
 inline bool IsOneOf(absl::string_view name, std::initializer_list<absl::string_view> names) {
   return std::find(names.begin(), names.end(), name) != names.end();
 }
+
+// Whether the request has this word, in any case, at the index `first` or later.
+bool HasOption(const Request& request, size_t first, absl::string_view word);
 
 // Finds out which subcommand a request names. The request must outlive it.
 class Subcommand {

@@ -10,9 +10,11 @@ namespace lamppost::kv::redis {
 CommandTable::CommandTable(std::vector<Command> first_commands) : commands_(std::move(first_commands)) {
   for (const absl::Span<const Command> group :
        {StringCommands(), MapCommands(), ListCommands(), SortedSetCommands(), StreamCommands(), KeyCommands(),
-        BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands()})
+        BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands(), ServerCommands()})
     commands_.insert(commands_.end(), group.begin(), group.end());
   for (Command& command : commands_) {
+    if (command.run == nullptr) command.flags |= Command::kNeedsSession;
+    if (command.Has(Command::kScripts | Command::kNeedsSession)) command.flags |= Command::kNoScript;
     command.index = statistics_.size();
     command.statistics = &statistics_.emplace_back();
     by_name_[command.name] = &command;

@@ -12,6 +12,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
+#include "services/common/host.h"
 #include "services/kv/core/testing/transaction_fixture.h"
 #include "services/kv/redis/commands/environment.h"
 #include "services/kv/redis/commands/job.h"
@@ -172,6 +173,7 @@ TEST_F(CommandTest, EveryCommandAnswersItsShortestRequest) {
   for (const Command& command : environment_.commands.all()) {
     std::string line(command.name);
     for (int words = 1; words < std::abs(command.arity); ++words) line += " 1";
+    if (line == "command") line += " count";  // The whole table exceeds kReplyBytesMax.
     const std::string reply = Answer({line, "PING"});
     EXPECT_TRUE(absl::EndsWith(reply, " +PONG") && reply != "*2 +PONG") << line << ": " << reply;
   }
@@ -226,11 +228,14 @@ TEST_F(CommandTest, ACommandCanFailAtAnyMomentWithoutEffect) {
   }
 }
 
-TEST_F(CommandTest, AChangeOfAWatchedKeyAbortsTheTransaction) {
-  Job job = JobOf({"INCR k", "INCR n"});
-  Read(0, [&](Transaction* reader) { job.watched.push_back({"k", reader->VersionOf("k")}); });
-  EXPECT_EQ(Answer(&job), "*2 :1 :1");
-  EXPECT_EQ(Answer(&job), "*-1");
+TEST_F(CommandTest, TimeIsTheWallClockInMicroseconds) {
+  const uint64_t before_us = UnixUs();
+  const std::string reply = Answer({"EVAL return(redis.call('time')) 0"});
+  const std::vector<std::string> words = absl::StrSplit(reply, ' ');
+  ASSERT_EQ(words.size(), 5);
+  const uint64_t unix_us = std::stoull(words[2]) * 1'000'000 + std::stoull(words[4]);
+  EXPECT_GE(unix_us, before_us);
+  EXPECT_LE(unix_us, UnixUs());
 }
 
 TEST_F(CommandTest, AScanHasTheSameReplyInManyTurns) {

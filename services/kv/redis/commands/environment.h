@@ -12,6 +12,7 @@
 #include "services/kv/redis/commands/scan_cursors.h"
 #include "services/kv/redis/commands/slow_log.h"
 #include "services/kv/redis/commands/subscriptions.h"
+#include "services/kv/redis/commands/watched_keys.h"
 #include "services/kv/redis/lua/sandbox.h"
 
 namespace lamppost::kv::redis {
@@ -23,6 +24,7 @@ struct Environment {
   lua::Sandbox sandbox = {};
   SlowLog slow_log = {};
   Subscriptions subscriptions = {};
+  WatchedKeys watched_keys = {};
   // Answers INFO within a transaction or a script. Thread-safe.
   const std::function<void(const Call&)> reply_info = {};
 };

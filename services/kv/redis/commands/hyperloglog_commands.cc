@@ -86,9 +86,9 @@ void PfMerge(const Call& call) {
 absl::Span<const Command> HyperLogLogCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
-      {"pfadd", -2, kWrites, kOneKey, PfAdd},
+      {"pfadd", -2, kWrites | kAdds, kOneKey, PfAdd},
       {"pfcount", -2, kReads, kAllKeys, PfCount},
-      {"pfmerge", -2, kReads | kWrites, kAllKeys, PfMerge},
+      {"pfmerge", -2, kReads | kWrites | kAdds, kAllKeys, PfMerge},
   };
   return kCommands;
 }

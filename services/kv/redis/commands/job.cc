@@ -22,6 +22,7 @@ void Job::Rewind(int first_database) {
   database = first_database;
   block = {};
   pause.reset();
+  gaps.clear();
   context.publications.clear();
   context.monitor_lines.clear();
   context.slow_commands.clear();
@@ -38,8 +39,8 @@ std::string Job::FirstKey() const {
 
 absl::Status Job::CheckAllowed(NodeState state) const {
   if (state == NodeState::kServing) return absl::OkStatus();
-  if (!is_exec && invocations[0].command->name == "ping") return CheckState(state, Need::kHealth);
-  if (!UsesKeys()) return absl::OkStatus();
+  if (!is_exec && (flags & Command::kProbes) != 0) return CheckState(state, Need::kHealth);
+  if (!UsesKeys() || (!is_exec && (flags & Command::kLoading) != 0)) return absl::OkStatus();
   const bool reads_values = std::any_of(invocations.begin(), invocations.end(), [](const Invocation& each) {
     const int flags = each.command->FlagsFor(each.request);
     const bool scans_keys = (flags & Command::kScans) != 0 && each.command->keys.first == 0;
@@ -52,11 +53,7 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
   constexpr size_t kSlowCommandsMax = 16;
   LAMPPOST_CHECK(!turn.end_ms || !NeedsDriver(), "a job that writes does not pause");
   transaction->RecordKeysIn(&context.keys);
-  const bool is_aborted =
-      pause == nullptr && std::any_of(watched.begin(), watched.end(), [&](const WatchedKey& each) {
-        return transaction->VersionOf(each.key) != each.version;
-      });
-  if (is_aborted) {
+  if (is_exec && context.watch != nullptr && context.watch->IsBroken(transaction)) {
     reply->NullArray();
     return transaction->TakeOperations(turn.environment->value_bytes_max);
   }
@@ -65,7 +62,9 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
   for (const size_t first = state.invocation; state.invocation < invocations.size(); ++state.invocation) {
     auto& [command, request] = invocations[state.invocation];
     state.scan.is_paused = state.invocation > first && turn.IsOver();
-    if (!state.scan.is_paused) {
+    if (!state.scan.is_paused && command->Has(Command::kNeedsSession)) {
+      gaps.push_back({state.invocation, reply->bytes()});
+    } else if (!state.scan.is_paused) {
       const Excerpt excerpt(request);
       const uint64_t duration_ns =
           RunMeasured(*command, {request, *transaction, *reply, database, turn, state.scan,
@@ -84,8 +83,9 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
       pause = std::make_unique<Pause>(std::move(state));
       break;
     }
-    if ((command->flags & Command::kScans) != 0) state.scan = {};
+    if (command->Has(Command::kScans)) state.scan = {};
   }
+  if (!is_exec && context.watch != nullptr && transaction->status().ok()) context.watch->EndCommand();
   return transaction->TakeOperations(turn.environment->value_bytes_max);
 }
 

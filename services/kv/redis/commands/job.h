@@ -10,7 +10,6 @@
 #include "absl/container/inlined_vector.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "services/clock/clock.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/transaction.h"
@@ -23,9 +22,11 @@ struct Job {
     const Command* command;
     Request request;
   };
-  struct WatchedKey {
-    std::string key;
-    Timestamp version;  // Transaction::VersionOf at the time of WATCH.
+  // A command of an EXEC that has Command::kNeedsSession. It touches no key, so its session runs it
+  // afterwards.
+  struct Gap {
+    size_t invocation;
+    size_t reply_offset;  // Where its reply belongs.
   };
 
   // The state of a job between two turns.
@@ -38,7 +39,7 @@ struct Job {
 
   absl::InlinedVector<Invocation, 1> invocations;
   bool is_exec = false;  // The reply is an array, or null if a watched key has changed.
-  std::vector<WatchedKey> watched;
+  std::vector<Gap> gaps;
   int flags = 0;            // Of all commands.
   size_t bytes = 0;         // Of all requests.
   int database = 0;         // SELECT changes it.
@@ -54,10 +55,11 @@ struct Job {
   // Returns the first stored key of the first command; empty if it has none, or a long one.
   std::string FirstKey() const;
   bool MayBlock() const { return !is_exec && (flags & Command::kBlocks) != 0; }
-  bool NeedsDriver() const { return (flags & (Command::kWrites | Command::kScripts)) != 0; }
+  bool NeedsDriver() const { return (flags & Command::kNeedsDriver) != 0; }
   // Whether a node in this state runs the job. Errors as for CheckState.
   absl::Status CheckAllowed(NodeState state) const;
-  bool UsesKeys() const { return (flags & (Command::kReads | Command::kWrites)) != 0 || !watched.empty(); }
+  bool UsesKeys() const { return (flags & (Command::kReads | Command::kNeedsDriver)) != 0; }
+  bool IsReadOnlyUser() const { return (context.rights & Command::kWrites) == 0; }
 
   // Runs the commands, and returns their writes. After an error, the caller must replace the reply.
   // REQUIRES: a job that needs the driver has a turn without an end.

@@ -1,4 +1,4 @@
-// The commands on keys, their expiries and whole databases, and those without any data.
+// The commands on keys, their expiries and whole databases.
 
 #include <algorithm>
 #include <limits>
@@ -342,24 +342,8 @@ void Select(const Call& call) {
   call.reply.Ok();
 }
 
-void Ping(const Call& call) {
-  if (call.request.size() > 2) return call.reply.Error(WrongArity("ping"));
-  if (call.request.size() == 2) return call.reply.Bulk(call.request[1]);
-  call.reply.Simple("PONG");
-}
-
-void Role(const Call& call) {
-  call.reply.Array(3);
-  call.reply.Bulk("master");
-  call.reply.Integer(0);
-  call.reply.Array(0);
-}
-
-void Time(const Call& call) {
-  const uint64_t unix_ms = call.transaction.now_unix_ms();
-  call.reply.Array(2);
-  call.reply.Bulk(absl::StrCat(unix_ms / 1000));
-  call.reply.Bulk(absl::StrCat(unix_ms % 1000 * 1000));
+int SortFlags(int flags, const Request& request) {
+  return HasOption(request, 2, "store") ? flags | Command::kWrites : flags;
 }
 
 }  // namespace
@@ -374,9 +358,9 @@ absl::Span<const Command> KeyCommands() {
       {"type", 2, kReads, kOneKey, Type},
       {"rename", 3, kReads | kWrites, kTwoKeys, Rename<false>},
       {"renamenx", 3, kReads | kWrites, kTwoKeys, Rename<true>},
-      {"copy", -3, kReads | kWrites, kTwoKeys, Copy},
-      {"sort", -2, kReads | kScans, kOneKey, Sort},
-      {"sort_ro", -2, kReads | kScans, kOneKey, Sort},
+      {"copy", -3, kReads | kWrites | kAdds, kTwoKeys, Copy},
+      {"sort", -2, kReads | kScans | kAdds | kMovableKeys, kOneKey, Sort, {}, SortFlags},
+      {"sort_ro", -2, kReads | kScans | kMovableKeys, kOneKey, Sort},
       {"memory", -2, kReads, {}, Memory, "usage"},
       {"randomkey", 1, kReads | kScans, {}, RandomKey},
       {"expire", -3, kWrites, kOneKey, Expire<kInSeconds>},
@@ -393,11 +377,7 @@ absl::Span<const Command> KeyCommands() {
       {"dbsize", 1, kReads | kScans, {}, DbSize},
       {"flushdb", -1, kWrites, {}, Flush<false>},
       {"flushall", -1, kWrites, {}, Flush<true>},
-      {"select", 2, 0, {}, Select},
-      {"ping", -1, 0, {}, Ping},
-      {"echo", 2, 0, {}, [](const Call& call) { call.reply.Bulk(call.request[1]); }},
-      {"role", 1, 0, {}, Role},
-      {"time", 1, 0, {}, Time},
+      {"select", 2, kSelects | kLoading, {}, Select},
   };
   return kCommands;
 }

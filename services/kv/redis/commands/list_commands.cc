@@ -158,6 +158,7 @@ void LRange(const Call& call, Collection* list, Ranks ranks) {
 void LTrim(const Call& call, Collection* list, Ranks kept) {
   RemoveAt(call, list, kRight, list->size() - kept.first - kept.count, [](const Element&) {});
   RemoveAt(call, list, kLeft, kept.first, [](const Element&) {});
+  if (list->Exists()) call.transaction.Touch(call.Key(1));  // As in Redis, even if nothing was removed.
   call.reply.Ok();
 }
 
@@ -267,12 +268,12 @@ absl::Span<const Command> ListCommands() {
   using enum Command::Flags;
   constexpr int kPops = kReads | kWrites;
   static constexpr Command kCommands[] = {
-      {"lpush", -3, kWrites, kOneKey, On<kList, Push<kLeft, false>>},
-      {"rpush", -3, kWrites, kOneKey, On<kList, Push<kRight, false>>},
-      {"lpushx", -3, kWrites, kOneKey, On<kList, Push<kLeft, true>>},
-      {"rpushx", -3, kWrites, kOneKey, On<kList, Push<kRight, true>>},
-      {"linsert", 5, kWrites, kOneKey, LInsert},
-      {"lset", 4, kWrites, kOneKey, On<kList, LSet>},
+      {"lpush", -3, kWrites | kAdds, kOneKey, On<kList, Push<kLeft, false>>},
+      {"rpush", -3, kWrites | kAdds, kOneKey, On<kList, Push<kRight, false>>},
+      {"lpushx", -3, kWrites | kAdds, kOneKey, On<kList, Push<kLeft, true>>},
+      {"rpushx", -3, kWrites | kAdds, kOneKey, On<kList, Push<kRight, true>>},
+      {"linsert", 5, kWrites | kAdds, kOneKey, LInsert},
+      {"lset", 4, kWrites | kAdds, kOneKey, On<kList, LSet>},
       {"lrem", 4, kWrites, kOneKey, LRem},
       {"ltrim", 4, kWrites, kOneKey, OnRanks<LTrim>},
       {"llen", 2, kReads, kOneKey, On<kList, ReplySize>},
@@ -281,14 +282,15 @@ absl::Span<const Command> ListCommands() {
       {"lpos", -3, kReads, kOneKey, LPos},
       {"lpop", -2, kPops, kOneKey, Pop<kLeft>},
       {"rpop", -2, kPops, kOneKey, Pop<kRight>},
-      {"lmpop", -4, kPops, {}, LMPop<false>},
-      {"lmove", 5, kPops, kTwoKeys, LMove<false>},
-      {"rpoplpush", 3, kPops, kTwoKeys, [](const Call& call) { Move(call, kRight, kLeft, false); }},
+      {"lmpop", -4, kPops | kMovableKeys, {}, LMPop<false>},
+      {"lmove", 5, kPops | kAdds, kTwoKeys, LMove<false>},
+      {"rpoplpush", 3, kPops | kAdds, kTwoKeys, [](const Call& call) { Move(call, kRight, kLeft, false); }},
       {"blpop", -3, kPops | kBlocks, kKeysBeforeTimeout, BlockingPop<kLeft>},
       {"brpop", -3, kPops | kBlocks, kKeysBeforeTimeout, BlockingPop<kRight>},
-      {"blmpop", -5, kPops | kBlocks, {}, LMPop<true>},
-      {"blmove", 6, kPops | kBlocks, kTwoKeys, LMove<true>},
-      {"brpoplpush", 4, kPops | kBlocks, kTwoKeys, [](const Call& call) { Move(call, kRight, kLeft, true); }},
+      {"blmpop", -5, kPops | kBlocks | kMovableKeys, {}, LMPop<true>},
+      {"blmove", 6, kPops | kBlocks | kAdds, kTwoKeys, LMove<true>},
+      {"brpoplpush", 4, kPops | kBlocks | kAdds, kTwoKeys,
+       [](const Call& call) { Move(call, kRight, kLeft, true); }},
   };
   return kCommands;
 }

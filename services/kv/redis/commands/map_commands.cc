@@ -254,11 +254,11 @@ void SInterCard(const Call& call) {
 absl::Span<const Command> MapCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
-      {"hset", -4, kWrites, kOneKey, HSet<false>},
-      {"hmset", -4, kWrites, kOneKey, HSet<true>},
-      {"hsetnx", 4, kWrites, kOneKey, On<Kind::kMap, HSetNx>},
-      {"hincrby", 4, kWrites, kOneKey, HIncrBy},
-      {"hincrbyfloat", 4, kWrites, kOneKey, HIncrByFloat},
+      {"hset", -4, kWrites | kAdds, kOneKey, HSet<false>},
+      {"hmset", -4, kWrites | kAdds, kOneKey, HSet<true>},
+      {"hsetnx", 4, kWrites | kAdds, kOneKey, On<Kind::kMap, HSetNx>},
+      {"hincrby", 4, kWrites | kAdds, kOneKey, HIncrBy},
+      {"hincrbyfloat", 4, kWrites | kAdds, kOneKey, HIncrByFloat},
       {"hdel", -3, kWrites, kOneKey, On<Kind::kMap, RemoveFields>},
       {"hget", 3, kReads, kOneKey, On<Kind::kMap, ReplyFields>},
       {"hmget", -3, kReads, kOneKey, On<Kind::kMap, HMGet>},
@@ -270,7 +270,7 @@ absl::Span<const Command> MapCommands() {
       {"hvals", 2, kReads, kOneKey, On<Kind::kMap, ReadAll<&Reply::Array, Parts::kValues>>},
       {"hrandfield", -2, kReads, kOneKey, [](const Call& call) { RandomElements(call, Kind::kMap); }},
       {"hscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, Kind::kMap); }},
-      {"sadd", -3, kWrites, kOneKey, On<Kind::kSet, SAdd>},
+      {"sadd", -3, kWrites | kAdds, kOneKey, On<Kind::kSet, SAdd>},
       {"srem", -3, kWrites, kOneKey, On<Kind::kSet, RemoveFields>},
       {"spop", -2, kReads | kWrites, kOneKey, SPop},
       {"smove", 4, kReads | kWrites, kTwoKeys, On<Kind::kSet, SMove>},
@@ -283,10 +283,10 @@ absl::Span<const Command> MapCommands() {
       {"sunion", -2, kReads, kAllKeys, ReplyCombined<Algebra::kUnion>},
       {"sinter", -2, kReads, kAllKeys, ReplyCombined<Algebra::kIntersection>},
       {"sdiff", -2, kReads, kAllKeys, ReplyCombined<Algebra::kDifference>},
-      {"sunionstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kUnion>},
-      {"sinterstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kIntersection>},
-      {"sdiffstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kDifference>},
-      {"sintercard", -3, kReads, {}, SInterCard},
+      {"sunionstore", -3, kReads | kWrites | kAdds, kAllKeys, StoreCombined<Algebra::kUnion>},
+      {"sinterstore", -3, kReads | kWrites | kAdds, kAllKeys, StoreCombined<Algebra::kIntersection>},
+      {"sdiffstore", -3, kReads | kWrites | kAdds, kAllKeys, StoreCombined<Algebra::kDifference>},
+      {"sintercard", -3, kReads | kMovableKeys, {}, SInterCard},
   };
   return kCommands;
 }

@@ -30,7 +30,8 @@ void PubSub(const Call& call) {
     return call.reply.Integer(static_cast<int64_t>(subscriptions.CountNames(Topic::kPattern)));
   if (subcommand.Is("numsub", -2) || subcommand.Is("shardnumsub", -2)) {
     call.reply.Array(2 * (request.size() - 2));
-    for (size_t i = 2; i < request.size(); ++i) {
+    for (size_t i = 2; i < request.size() && call.transaction.status().ok(); ++i) {
+      call.transaction.NoteProgress(1 + request[i].size() / Transaction::kBytesInAStep);
       call.reply.Bulk(request[i]);
       call.reply.Integer(static_cast<int64_t>(subscriptions.CountSubscribers(topic, request[i])));
     }
@@ -45,9 +46,12 @@ void PubSub(const Call& call) {
   size_t count = 0;
   subscriptions.VisitNames(topic, [&](absl::string_view name) {
     call.transaction.NoteProgress(1);
-    if (!filter.Matches(name)) return;
-    Reply(&names, Resp::k2).Bulk(name);
-    ++count;
+    if (filter.Matches(name)) {
+      Reply(&names, Resp::k2).Bulk(name);
+      call.Keep(name);
+      ++count;
+    }
+    return call.transaction.status().ok();
   });
   call.reply.Array(count, names);
 }
@@ -57,9 +61,14 @@ void PubSub(const Call& call) {
 absl::Span<const Command> PubSubCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
-      {"publish", 3, kWrites, {}, Publish<Topic::kChannel>},
-      {"spublish", 3, kWrites, {}, Publish<Topic::kShard>},
-      {"pubsub", -2, kReads, {}, PubSub, "channels numpat numsub shardchannels shardnumsub"},
+      {"publish", 3, kWrites | kPubSub, {}, Publish<Topic::kChannel>},
+      {"spublish", 3, kWrites | kPubSub, {}, Publish<Topic::kShard>},
+      {"pubsub",
+       -2,
+       kReads | kPubSub | kLoading,
+       {},
+       PubSub,
+       "channels numpat numsub shardchannels shardnumsub"},
   };
   return kCommands;
 }

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/store/collection.h"
@@ -63,8 +64,7 @@ const Script* FindScript(const Call& call, absl::string_view digits) {
 // Returns the error with which a script's command is rejected, or null.
 const char* RejectionInScript(const Command& command, const Request& request, int rights, bool is_read_only) {
   if (!command.Accepts(request)) return "ERR Wrong number of args calling Redis command from script";
-  if (command.run == nullptr || (command.flags & Command::kScripts) != 0)
-    return "ERR This Redis command is not allowed from script";
+  if (command.Has(Command::kNoScript)) return "ERR This Redis command is not allowed from script";
   const int flags = command.FlagsFor(request);
   if ((flags & Command::kRights & ~rights) != 0)
     return "ERR The user executing the script can't run this command or subcommand";
@@ -131,7 +131,8 @@ void LoadScript(const Call& call) {
 void FindScripts(const Call& call) {
   const Collection* const stored = OpenStoredScripts(call);
   call.reply.Array(call.request.size() - 2);
-  for (size_t i = 2; i < call.request.size(); ++i) {
+  for (size_t i = 2; i < call.request.size() && call.transaction.status().ok(); ++i) {
+    call.transaction.NoteProgress(1);
     const std::string sha = absl::AsciiStrToLower(call.request[i].substr(0, kShaBytes + 1));
     const bool exists =
         call.environment().sandbox.Find(sha) != nullptr || (stored != nullptr && stored->Contains(sha));
@@ -147,7 +148,12 @@ void FlushScripts(const Call& call) {
   call.reply.Ok();
 }
 
-// KILL runs on the server's thread; see Command::FlagsFor.
+// KILL must not wait for the script that it ends, so it does not go to the driver.
+int ScriptFlags(int flags, const Request& request) {
+  if (absl::EqualsIgnoreCase(request[1], "kill")) return Command::kAdministers;
+  return absl::EqualsIgnoreCase(request[1], "flush") ? flags | Command::kWrites : flags;
+}
+
 void ManageScripts(const Call& call) {
   Subcommand subcommand(call.request);
   if (subcommand.Is("load", 3)) return LoadScript(call);
@@ -163,11 +169,11 @@ void ManageScripts(const Call& call) {
 absl::Span<const Command> ScriptCommands() {
   constexpr int kFlags = Command::kReads | Command::kScripts;
   static constexpr Command kCommands[] = {
-      {"eval", -3, kFlags, {}, Eval<false, false>},
-      {"evalsha", -3, kFlags, {}, Eval<true, false>},
-      {"eval_ro", -3, kFlags, {}, Eval<false, true>},
-      {"evalsha_ro", -3, kFlags, {}, Eval<true, true>},
-      {"script", -2, kFlags, {}, ManageScripts, "exists flush kill load"},
+      {"eval", -3, kFlags | Command::kMovableKeys, {}, Eval<false, false>},
+      {"evalsha", -3, kFlags | Command::kMovableKeys, {}, Eval<true, false>},
+      {"eval_ro", -3, kFlags | Command::kMovableKeys, {}, Eval<false, true>},
+      {"evalsha_ro", -3, kFlags | Command::kMovableKeys, {}, Eval<true, true>},
+      {"script", -2, kFlags, {}, ManageScripts, "exists flush kill load", ScriptFlags},
   };
   return kCommands;
 }

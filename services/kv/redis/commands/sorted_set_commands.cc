@@ -487,8 +487,8 @@ absl::Span<const Command> SortedSetCommands() {
   using enum Algebra;
   constexpr int kMoves = kReads | kWrites;
   static constexpr Command kCommands[] = {
-      {"zadd", -4, kWrites, kOneKey, ZAdd<false>},
-      {"zincrby", 4, kWrites, kOneKey, ZAdd<true>},
+      {"zadd", -4, kWrites | kAdds, kOneKey, ZAdd<false>},
+      {"zincrby", 4, kWrites | kAdds, kOneKey, ZAdd<true>},
       {"zrem", -3, kWrites, kOneKey, On<kSortedSet, ZRem>},
       {"zremrangebyrank", 4, kWrites, kOneKey, ZCount<By::kRank, true>},
       {"zremrangebyscore", 4, kWrites, kOneKey, ZCount<By::kScore, true>},
@@ -501,7 +501,7 @@ absl::Span<const Command> SortedSetCommands() {
       {"zrank", -3, kReads, kOneKey, ZRank<kUp>},
       {"zrevrank", -3, kReads, kOneKey, ZRank<kDown>},
       {"zrange", -4, kReads, kOneKey, ZRange<false>},
-      {"zrangestore", -5, kMoves, kTwoKeys, ZRange<true>},
+      {"zrangestore", -5, kMoves | kAdds, kTwoKeys, ZRange<true>},
       {"zrevrange", -4, kReads, kOneKey, ZRangeBy<By::kRank, kDown>},
       {"zrangebyscore", -4, kReads, kOneKey, ZRangeBy<By::kScore, kUp>},
       {"zrevrangebyscore", -4, kReads, kOneKey, ZRangeBy<By::kScore, kDown>},
@@ -511,17 +511,17 @@ absl::Span<const Command> SortedSetCommands() {
       {"zscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, kSortedSet); }},
       {"zpopmin", -2, kMoves, kOneKey, ZPop<kUp>},
       {"zpopmax", -2, kMoves, kOneKey, ZPop<kDown>},
-      {"zmpop", -4, kMoves, {}, ZMPop<false>},
+      {"zmpop", -4, kMoves | kMovableKeys, {}, ZMPop<false>},
       {"bzpopmin", -3, kMoves | kBlocks, kKeysBeforeTimeout, BZPop<kUp>},
       {"bzpopmax", -3, kMoves | kBlocks, kKeysBeforeTimeout, BZPop<kDown>},
-      {"bzmpop", -5, kMoves | kBlocks, {}, ZMPop<true>},
-      {"zunion", -3, kReads, {}, ZCombine<kUnion, Result::kMembers>},
-      {"zinter", -3, kReads, {}, ZCombine<kIntersection, Result::kMembers>},
-      {"zdiff", -3, kReads, {}, ZCombine<kDifference, Result::kMembers>},
-      {"zunionstore", -4, kMoves, kOneKey, ZCombine<kUnion, Result::kStored>},
-      {"zinterstore", -4, kMoves, kOneKey, ZCombine<kIntersection, Result::kStored>},
-      {"zdiffstore", -4, kMoves, kOneKey, ZCombine<kDifference, Result::kStored>},
-      {"zintercard", -3, kReads, {}, ZCombine<kIntersection, Result::kSize>},
+      {"bzmpop", -5, kMoves | kBlocks | kMovableKeys, {}, ZMPop<true>},
+      {"zunion", -3, kReads | kMovableKeys, {}, ZCombine<kUnion, Result::kMembers>},
+      {"zinter", -3, kReads | kMovableKeys, {}, ZCombine<kIntersection, Result::kMembers>},
+      {"zdiff", -3, kReads | kMovableKeys, {}, ZCombine<kDifference, Result::kMembers>},
+      {"zunionstore", -4, kMoves | kAdds | kMovableKeys, kOneKey, ZCombine<kUnion, Result::kStored>},
+      {"zinterstore", -4, kMoves | kAdds | kMovableKeys, kOneKey, ZCombine<kIntersection, Result::kStored>},
+      {"zdiffstore", -4, kMoves | kAdds | kMovableKeys, kOneKey, ZCombine<kDifference, Result::kStored>},
+      {"zintercard", -3, kReads | kMovableKeys, {}, ZCombine<kIntersection, Result::kSize>},
   };
   return kCommands;
 }

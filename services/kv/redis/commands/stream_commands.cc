@@ -401,13 +401,13 @@ void XInfo(const Call& call) {
 absl::Span<const Command> StreamCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
-      {"xadd", -5, kWrites, kOneKey, XAdd},
+      {"xadd", -5, kWrites | kAdds, kOneKey, XAdd},
       {"xtrim", -4, kWrites, kOneKey, XTrim},
       {"xdel", -3, kWrites, kOneKey, On<kStream, XDel>},
       {"xlen", 2, kReads, kOneKey, On<kStream, ReplySize>},
       {"xrange", -4, kReads, kOneKey, XRange<Direction::kForward>},
       {"xrevrange", -4, kReads, kOneKey, XRange<Direction::kBackward>},
-      {"xread", -4, kReads | kBlocks, {}, XRead},
+      {"xread", -4, kReads | kBlocks | kMovableKeys, {}, XRead},
       {"xinfo", -2, kReads, {2, 2, 1}, XInfo, "stream"},
   };
   return kCommands;

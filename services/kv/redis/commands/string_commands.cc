@@ -257,6 +257,10 @@ void IncrByFloat(const Call& call) {
   call.transaction.Put(key, {ValueOf(std::move(text)), old == nullptr ? 0 : old->expires_unix_ms});
 }
 
+int SetFlags(int flags, const Request& request) {
+  return HasOption(request, 3, "get") ? flags | Command::kReads : flags;
+}
+
 }  // namespace
 
 absl::Span<const Command> StringCommands() {
@@ -264,25 +268,25 @@ absl::Span<const Command> StringCommands() {
   constexpr Command::Keys kPairs = {1, -1, 2};
   static constexpr Command kCommands[] = {
       {"get", 2, kReads, kOneKey, Get},
-      {"set", -3, kWrites, kOneKey, Set},
-      {"setex", 4, kWrites, kOneKey, SetWithExpiry<kInSeconds>},
-      {"psetex", 4, kWrites, kOneKey, SetWithExpiry<kInMs>},
-      {"setnx", 3, kWrites, kOneKey, MSetNx},
+      {"set", -3, kWrites | kAdds, kOneKey, Set, {}, SetFlags},
+      {"setex", 4, kWrites | kAdds, kOneKey, SetWithExpiry<kInSeconds>},
+      {"psetex", 4, kWrites | kAdds, kOneKey, SetWithExpiry<kInMs>},
+      {"setnx", 3, kWrites | kAdds, kOneKey, MSetNx},
       {"getex", -2, kReads | kWrites, kOneKey, GetEx},
       {"getdel", 2, kReads | kWrites, kOneKey, GetDel},
-      {"getset", 3, kReads | kWrites, kOneKey, GetSet},
+      {"getset", 3, kReads | kWrites | kAdds, kOneKey, GetSet},
       {"mget", -2, kReads, kAllKeys, MGet},
-      {"mset", -3, kWrites, kPairs, MSet},
-      {"msetnx", -3, kWrites, kPairs, MSetNx},
-      {"append", 3, kWrites, kOneKey, Append},
+      {"mset", -3, kWrites | kAdds, kPairs, MSet},
+      {"msetnx", -3, kWrites | kAdds, kPairs, MSetNx},
+      {"append", 3, kWrites | kAdds, kOneKey, Append},
       {"strlen", 2, kReads, kOneKey, StrLen},
       {"getrange", 4, kReads, kOneKey, GetRange},
-      {"setrange", 4, kWrites, kOneKey, SetRange},
-      {"incr", 2, kWrites, kOneKey, [](const Call& call) { Add(call, 1); }},
-      {"decr", 2, kWrites, kOneKey, [](const Call& call) { Add(call, -1); }},
-      {"incrby", 3, kWrites, kOneKey, IncrBy},
-      {"incrbyfloat", 3, kWrites, kOneKey, IncrByFloat},
-      {"decrby", 3, kWrites, kOneKey, DecrBy},
+      {"setrange", 4, kWrites | kAdds, kOneKey, SetRange},
+      {"incr", 2, kWrites | kAdds, kOneKey, [](const Call& call) { Add(call, 1); }},
+      {"decr", 2, kWrites | kAdds, kOneKey, [](const Call& call) { Add(call, -1); }},
+      {"incrby", 3, kWrites | kAdds, kOneKey, IncrBy},
+      {"incrbyfloat", 3, kWrites | kAdds, kOneKey, IncrByFloat},
+      {"decrby", 3, kWrites | kAdds, kOneKey, DecrBy},
   };
   return kCommands;
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -33,13 +34,15 @@ EventName NameOfElements(const KeyEvent& event) {
   if (event.collection == Value::Kind::kSet) return {adds ? "sadd" : "srem", 's'};
   if (event.collection == Value::Kind::kSortedSet) return {adds ? "zadd" : "zrem", 'z'};
   if (event.collection == Value::Kind::kStream) return {adds ? "xadd" : "xdel", 't'};
-  if (event.place == KeyEvent::Place::kFirst) return {adds ? "lpush" : "lpop", 'l'};
-  if (event.place == KeyEvent::Place::kLast) return {adds ? "rpush" : "rpop", 'l'};
+  if (event.position == KeyEvent::Position::kFirst) return {adds ? "lpush" : "lpop", 'l'};
+  if (event.position == KeyEvent::Position::kLast) return {adds ? "rpush" : "rpop", 'l'};
   return {adds ? "linsert" : "lrem", 'l'};
 }
 
 EventName NameOf(const KeyEvent& event) {
   switch (event.kind) {
+    case KeyEvent::Kind::kCreated:
+      return {"new", 'n'};
     case KeyEvent::Kind::kPut:
       return {"set", '$'};
     case KeyEvent::Kind::kIncremented:
@@ -66,15 +69,16 @@ bool MayReceiveKeyEvents(Topic topic, const std::string& name) {
   return topic != Topic::kShard && absl::StartsWith(name, kKeyChannelPrefix.substr(0, literal_bytes));
 }
 
-// Rejects n and m, because there are no events for new keys and for reads of missing ones.
+// Rejects m, because there are no events for reads of missing keys.
 bool Subscriptions::Configure(absl::string_view letters) {
-  if (letters.find_first_not_of(absl::StrCat(kAllClasses, "AKE")) != absl::string_view::npos) return false;
+  if (letters.find_first_not_of(absl::StrCat(kAllClasses, "AnKE")) != absl::string_view::npos) return false;
   const bool has_all = letters.find('A') != absl::string_view::npos;
   letters_.clear();
   is_configured_ = true;
-  for (const char letter : absl::StrCat(kAllClasses, "KE")) {
-    const bool is_class = letter != 'K' && letter != 'E';
-    if ((has_all && is_class) || letters.find(letter) != absl::string_view::npos) letters_.push_back(letter);
+  for (const char letter : absl::StrCat(kAllClasses, "nKE")) {
+    if ((has_all && absl::StrContains(kAllClasses, letter)) ||
+        letters.find(letter) != absl::string_view::npos)
+      letters_.push_back(letter);
   }
   return true;
 }
@@ -85,8 +89,10 @@ std::string Subscriptions::configuration() const {
 
 absl::Status Subscriptions::CheckRoom(ClientId client, absl::Span<const std::string> patterns) const {
   size_t bytes = pattern_bytes_;
-  size_t subscriptions = pattern_subscriptions_;
-  for (const std::string& pattern : patterns) {
+  // Even if it repeats them, a command names no more patterns than all clients may have.
+  size_t subscriptions =
+      patterns.size() > kPatternSubscriptionsMax ? patterns.size() : pattern_subscriptions_;
+  for (const std::string& pattern : patterns.subspan(0, kPatternSubscriptionsMax)) {
     const auto it = Of(Topic::kPattern).find(pattern);
     const bool is_new = it == Of(Topic::kPattern).end();
     if (is_new) bytes += CountedBytes(pattern);
@@ -123,9 +129,17 @@ void Subscriptions::Unsubscribe(ClientId client, Topic topic, const std::string&
   Of(topic).erase(name);
 }
 
-void Subscriptions::VisitNames(Topic topic, absl::FunctionRef<void(absl::string_view)> visit) const {
-  absl::MutexLock lock(&mutex_);
-  for (const auto& [name, subscribers] : Of(topic)) visit(name);
+void Subscriptions::VisitNames(Topic topic, absl::FunctionRef<bool(absl::string_view)> visit) const {
+  constexpr size_t kNamesInAPage = 128;
+  for (std::vector<std::string> page;;) {
+    {
+      absl::MutexLock lock(&mutex_);
+      auto next = page.empty() ? Of(topic).begin() : Of(topic).upper_bound(page.back());
+      for (page.clear(); next != Of(topic).end() && page.size() < kNamesInAPage; ++next)
+        page.push_back(next->first);
+    }
+    if (page.empty() || !std::all_of(page.begin(), page.end(), visit)) return;
+  }
 }
 
 size_t Subscriptions::CountSubscribers(Topic topic, const std::string& name) const {
@@ -185,9 +199,9 @@ size_t Subscriptions::Publish(const Publication& publication, Deliver deliver) c
 
 // Redis sends no notifications by default. So until they are configured, a pattern such as "*" gets none
 // here.
-size_t Subscriptions::Publish(const KeyEvent& event, Deliver deliver) const {
+size_t Subscriptions::Publish(const std::string& stored_key, const KeyEvent& event, Deliver deliver) const {
   const auto [name, letter] = NameOf(event);
-  const std::optional<DatabaseKey> key = ParseStoredKey(event.key);
+  const std::optional<DatabaseKey> key = ParseStoredKey(stored_key);
   if (!key || !Has(letter)) return 0;
   const auto send = [&](std::string channel, absl::string_view payload) {
     return Publish({Topic::kChannel, std::move(channel), std::string(payload)},

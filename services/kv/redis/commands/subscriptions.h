@@ -19,7 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
-#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/key_changes.h"
 #include "services/kv/redis/protocol/glob.h"
 
 namespace lamppost::kv::redis {
@@ -66,8 +66,10 @@ class Subscriptions {
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
   bool HasSubscribers() const { return !names_[0].empty() || !names_[1].empty() || !names_[2].empty(); }
   bool WantsKeyEvents() const { return names_for_key_events_ > 0; }
-  // These four are thread-safe. The last one returns the number of messages that Publish would deliver.
-  void VisitNames(Topic topic, absl::FunctionRef<void(absl::string_view)> visit) const;
+  // The next four are thread-safe. VisitNames ends when `visit` returns false. It holds no lock during a
+  // visit, and may miss names that come or go meanwhile. CountReceivers returns how many messages Publish
+  // would deliver.
+  void VisitNames(Topic topic, absl::FunctionRef<bool(absl::string_view)> visit) const;
   size_t CountNames(Topic topic) const;
   size_t CountSubscribers(Topic topic, const std::string& name) const;
   size_t CountReceivers(const Publication& publication) const;
@@ -77,7 +79,7 @@ class Subscriptions {
 
   // Both return the work of matching and delivering. `deliver` must not change the subscriptions.
   size_t Publish(const Publication& publication, Deliver deliver) const;
-  size_t Publish(const KeyEvent& event, Deliver deliver) const;
+  size_t Publish(const std::string& stored_key, const KeyEvent& event, Deliver deliver) const;
 
  private:
   struct Subscribers {

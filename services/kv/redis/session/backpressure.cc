@@ -1,14 +1,20 @@
 #include "services/kv/redis/session/backpressure.h"
 
+#include <algorithm>
+
 namespace lamppost::kv::redis {
 
-bool Backpressure::Admit(uint64_t session, Demand demand) {
+uint64_t Backpressure::BytesFor(bool may_write) const {
+  const uint64_t bytes = budget_.bytes();
+  return bytes - (may_write ? std::min<uint64_t>(bytes, reader_bytes_) : 0);
+}
+
+bool Backpressure::Admit(uint64_t session, Demand demand, bool may_write) {
   if (demand == Demand::kLittle) Leave(session);
-  if (budget_.bytes() < budget_.bytes_max() / 4 * 3) {
-    shortage_.reset();
-    return true;
-  }
-  if (!budget_.HasRoom()) return false;
+  const uint64_t short_bytes = budget_.bytes_max() / 4 * 3;
+  if (budget_.bytes() < short_bytes) shortage_.reset();
+  if (BytesFor(may_write) < short_bytes) return true;
+  if (!HasRoom(may_write)) return false;
   if (demand == Demand::kLittle) return true;
   const uint64_t now_ms = now_ms_();
   if (!shortage_) shortage_ = Shortage{now_ms};

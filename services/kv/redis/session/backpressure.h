@@ -12,10 +12,13 @@
 // lasts, some clients have probably stalled. All sessions then go on, so that the budget overflows and closes
 // those clients.
 //
-// Not thread-safe.
+// Users who may not write take turns, so their memory can be slow to become free. It stops only themselves.
+//
+// Not thread-safe, except where noted.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BACKPRESSURE_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_BACKPRESSURE_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -45,7 +48,11 @@ class Backpressure {
   // Whether connections should read and answer in small steps, so that they can stop in time.
   bool IsTight() const { return budget_.bytes() >= budget_.bytes_max() / 2; }
   // Whether the session may go on.
-  bool Admit(uint64_t session, Demand demand);
+  bool Admit(uint64_t session, Demand demand, bool may_write = true);
+  // Whether the budget is not overfull for such a user. Thread-safe.
+  bool HasRoom(bool may_write) const { return BytesFor(may_write) <= budget_.bytes_max() / 4 * 5; }
+  // The part of the budget that users who may not write occupy. Thread-safe.
+  std::atomic<size_t>* reader_bytes() { return &reader_bytes_; }
   // Ends the session's turn and its wait, if any. A little demand does that, too.
   void Leave(uint64_t session);
 
@@ -55,8 +62,11 @@ class Backpressure {
     std::optional<uint64_t> turn = {};  // The session with large requests that goes on.
   };
 
+  uint64_t BytesFor(bool may_write) const;
+
   const BufferBudget& budget_;
   const std::function<uint64_t()> now_ms_;
+  std::atomic<size_t> reader_bytes_{0};
   std::optional<Shortage> shortage_;
   std::map<uint64_t, uint64_t> waiting_since_ms_;  // By session.
 };

@@ -61,5 +61,12 @@ TEST_F(BackpressureTest, AllSessionsWaitUntilClosedOnesHaveFreedTheirMemory) {
   EXPECT_FALSE(backpressure_.Admit(4, kLittle));
 }
 
+TEST_F(BackpressureTest, TheMemoryOfReadersStopsOnlyReaders) {
+  used_.Set(126);
+  *backpressure_.reader_bytes() = 100;
+  EXPECT_EQ(Admitted().size(), 3);
+  EXPECT_FALSE(backpressure_.Admit(4, kLittle, /*may_write=*/false));
+}
+
 }  // namespace
 }  // namespace lamppost::kv::redis

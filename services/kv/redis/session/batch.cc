@@ -10,7 +10,7 @@
 namespace lamppost::kv::redis {
 namespace {
 
-constexpr std::chrono::seconds kLongScan{1};
+constexpr std::chrono::seconds kLongRead{1};
 
 }  // namespace
 
@@ -20,9 +20,8 @@ bool Batch::IsOpen() const {
 
 void Batch::Add(Job&& job, Resp version, size_t expected_reply_bytes) {
   expected_reply_bytes_ = expected_reply_bytes;
-  is_closed_ = expected_reply_bytes > 0 || job.MayBlock() || (job.flags & Command::kScans) != 0 ||
-               std::any_of(job.invocations.begin(), job.invocations.end(),
-                           [](const Job::Invocation& each) { return each.command->name == "select"; });
+  is_closed_ = expected_reply_bytes > 0 || job.MayBlock() ||
+               (job.flags & (Command::kScans | Command::kSelects | Command::kNeedsSession)) != 0;
   writes_ = job.NeedsDriver() || NeedsDriver();
   bytes_ += job.bytes;
   entries_.emplace_back(this, std::move(job), version);
@@ -38,24 +37,32 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
   on_done_ = std::move(on_done);
   is_closed_ = true;
   is_paused_ = false;
+  started_ = RequestMeter::Clock::now();
   duration_ns_ = 0;
   unanswered_ =
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
   writes_ = std::any_of(entries_.begin(), entries_.end(),
                         [](const Entry& entry) { return entry.job.NeedsDriver(); });
   if (!writes_) return executor_->RunInPool(entries_.front().is_long, [this] { RunReads(); });
-  const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
+  // The user may have changed its roles between two jobs, but all of them must wait in the same queue.
+  const bool is_read_only = entries_.front().job.IsReadOnlyUser();
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
     proposal.is_undoable = true;
     proposal.transact = [this, &entry](Transaction* transaction) {
-      absl::StatusOr<std::vector<Operation>> operations = entry.Transact(transaction, executor_->NewTurn());
-      blocked_clients_->OnWrite(operations);
-      return operations;
+      return entry.Transact(transaction, executor_->NewTurn());
     };
-    executor_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, now, entry.is_long});
+    executor_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, started_,
+                        entry.is_long, is_read_only});
   }
+}
+
+absl::Status Batch::CheckWanted(RequestMeter::Clock::time_point began) const {
+  if (is_cancelled_) return absl::CancelledError();
+  if (!ends_long_reads_ || RequestMeter::Clock::now() - began <= kLongRead) return absl::OkStatus();
+  return absl::CancelledError(
+      "the read was stopped, because the client has closed its side of the connection; keep it open");
 }
 
 // The last Done hands the batch back, so the loop must not touch it afterwards.
@@ -86,17 +93,13 @@ void Batch::Prefetch(const std::vector<Entry*>& entries) const {
 
 absl::Status Batch::RunTurn(Entry* entry) {
   const Options& options = executor_->options();
-  if (is_cancelled_) return absl::CancelledError();
   if (absl::Status status = CheckState(options.driver->state(), Need::kKeys); !status.ok()) return status;
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
   if (entry->job.pause == nullptr) {
     auto [snapshot, unix_ms] = options.driver->read_clock().Snapshot(*options.store);
     view_ = {std::move(snapshot), unix_ms, now};
   }
-  if (ends_long_scans_ && now - view_->began > kLongScan) {
-    return absl::CancelledError(
-        "the scan was stopped, because the client has closed its side of the connection; keep it open");
-  }
+  if (absl::Status status = CheckWanted(view_->began); !status.ok()) return status;
   Transaction transaction(view_->snapshot.get(), /*table=*/nullptr, view_->unix_ms);
   Turn turn = executor_->NewTurn();
   turn.store = view_->snapshot.get();
@@ -108,6 +111,10 @@ absl::Status Batch::RunTurn(Entry* entry) {
 
 absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction, const Turn& turn) {
   Executor* const executor = batch_->executor_;
+  const auto check_wanted = [&] {
+    return job.IsReadOnlyUser() ? batch_->CheckWanted(batch_->started_) : absl::OkStatus();
+  };
+  if (absl::Status status = check_wanted(); !status.ok()) return status;
   batch_->outcome_.is_outdated |= executor->IsOutdated(batch_->validity_);
   const Place place = batch_->place();
   batch_->is_paused_ |= batch_->outcome_.is_outdated || batch_->memory_bytes_ >= kBatchMemoryBytesMax ||
@@ -116,7 +123,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   const size_t earlier_bytes = reply.size();
   const std::string continue_at = job.continue_at;
   std::optional<Executor::Result> operations =
-      executor->Run(place, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_);
+      executor->Run(place, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_, check_wanted);
   if (!operations) {
     is_long = batch_->is_paused_ = true;
     writer_.Clear();
@@ -142,6 +149,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
     job.context.failure = result.status();
     job.context.errors = 1;
     job.block = {};
+    job.gaps.clear();
     job.database = first_database;
     job.context.publications.clear();
     // Other errors can depend on the data. After this one, nothing is ever confirmed.
@@ -159,13 +167,15 @@ void Batch::Finish() {
   std::exchange(on_done_, nullptr)(outcome_);
 }
 
-void Batch::TakeReplies(std::string* out, int* database, absl::FunctionRef<void(Job&&)> finish) {
+void Batch::TakeReplies(std::string* out, int* database, FillGaps fill_gaps,
+                        absl::FunctionRef<void(Job&&)> finish) {
   for (; !entries_.empty() && entries_.front().is_finished; entries_.pop_front()) {
     Entry& entry = entries_.front();
-    if (out->empty() && entry.reply.size() > out->capacity()) out->swap(entry.reply);  // Avoids a large copy.
-    out->append(entry.reply).append(entry.later_replies);
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;
+    if (!entry.job.gaps.empty()) fill_gaps(&entry.job, &entry.reply);
+    if (out->empty() && entry.reply.size() > out->capacity()) out->swap(entry.reply);  // Avoids a large copy.
+    out->append(entry.reply).append(entry.later_replies);
     finish(std::move(entry.job));
   }
   const Job::Pause* const pause = empty() ? nullptr : entries_.front().job.pause.get();

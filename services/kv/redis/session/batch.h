@@ -5,7 +5,8 @@
 // has taken long, or a command needs another step; the remaining jobs then run after the next Start. A long
 // scan pauses after each turn of a few milliseconds, so all connections share the read pool.
 //
-// Belongs to the server's thread. While it is running, call only the const functions and Cancel.
+// Belongs to the server's thread. While it is running, call only the const functions, Cancel and
+// EndLongReads.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 
@@ -21,7 +22,6 @@
 #include "absl/functional/function_ref.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/commands/job.h"
-#include "services/kv/redis/session/blocked_clients.h"
 #include "services/kv/redis/session/executor.h"
 
 namespace lamppost::kv::redis {
@@ -35,14 +35,14 @@ class Batch {
     uint64_t commit_number = 0;  // The finished jobs have seen no later commit.
   };
 
-  // Both pointers must outlive the batch.
-  Batch(Executor* executor, BlockedClients* blocked_clients, Validity validity)
-      : executor_(executor), blocked_clients_(blocked_clients), validity_(validity) {}
+  // The executor must outlive the batch.
+  Batch(Executor* executor, Validity validity) : executor_(executor), validity_(validity) {}
 
   bool empty() const { return entries_.empty(); }
   bool NeedsDriver() const { return !empty() && writes_; }
   size_t expected_reply_bytes() const { return empty() ? 0 : expected_reply_bytes_; }
-  // Whether the next command may join. None may follow a job that may scan, block or select a database.
+  // Whether the next command may join. None may follow a job that may scan, block, select a database,
+  // or need its session.
   bool IsOpen() const;
   size_t bytes() const { return bytes_ + paused_bytes_; }
 
@@ -56,15 +56,19 @@ class Batch {
   // on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
   void Start(std::function<void(Outcome)> on_done);
 
-  // Skips the scans that have not begun, because the client is gone.
+  // Ends the reads that the client would have to wait for, because it is gone.
   void Cancel() { is_cancelled_ = true; }
-  // From now on, a scan fails after a second. A client that has closed its connection looks the same as one
-  // that has only finished sending, and the latter still expects replies.
-  void EndLongScans() { ends_long_scans_ = true; }
+  // From now on, a scan fails after a second, and so does any job of a user who may not write. A client that
+  // has closed its connection looks the same as one that has only finished sending, and the latter still
+  // expects replies.
+  void EndLongReads() { ends_long_reads_ = true; }
 
-  // Removes the finished jobs at the front. For each one, appends its reply, updates *database after a
-  // SELECT, and calls `finish`. A job that has blocked has no reply.
-  void TakeReplies(std::string* out, int* database, absl::FunctionRef<void(Job&&)> finish);
+  // Removes the finished jobs at the front. For each one, updates *database after a SELECT, lets `fill_gaps`
+  // complete the reply if the job has gaps, appends the reply, and calls `finish`. A job that has blocked has
+  // no reply.
+  using FillGaps = absl::FunctionRef<void(Job*, std::string* reply)>;
+  void TakeReplies(std::string* out, int* database, FillGaps fill_gaps,
+                   absl::FunctionRef<void(Job&&)> finish);
 
  private:
   class Entry : public WriteWaiter {
@@ -101,21 +105,23 @@ class Batch {
 
   Place place() const { return writes_ ? Place::kDriver : Place::kPool; }
   void Finish();
+  // CANCELLED after Cancel or EndLongReads. began: when the job began to wait or to run.
+  absl::Status CheckWanted(RequestMeter::Clock::time_point began) const;
   void RunReads();
   absl::Status RunTurn(Entry* entry);
   void Prefetch(const std::vector<Entry*>& entries) const;
 
   Executor* const executor_;
-  BlockedClients* const blocked_clients_;
   const Validity validity_;
   std::list<Entry> entries_;
   size_t bytes_ = 0;         // Of the jobs and later_replies.
   size_t paused_bytes_ = 0;  // Of the results that a paused job has collected.
   size_t expected_reply_bytes_ = 0;
-  bool ends_long_scans_ = false;
   bool is_closed_ = false;
   bool writes_ = false;
   std::atomic<bool> is_cancelled_{false};
+  std::atomic<bool> ends_long_reads_{false};
+  RequestMeter::Clock::time_point started_;
   std::function<void(Outcome)> on_done_;
 
   // While the batch is running, these belong to the other thread.

@@ -28,7 +28,6 @@ class BlockedClients::Attempt final : public WriteWaiter {
     absl::StatusOr<std::vector<Operation>> operations = clients_.Run(command_, transaction);
     ends_command_ = !was_over && command_->is_over_;
     if (std::exchange(is_retry_, false)) clients_.is_retrying_ = false;
-    clients_.OnWrite(operations);
     return operations;
   }
 
@@ -62,7 +61,7 @@ Driver::QueuedWrite BlockedClients::WriteOf(std::shared_ptr<BlockedCommand> comm
   Proposal proposal;
   proposal.is_undoable = true;
   proposal.transact = [attempt](Transaction* transaction) { return attempt->Transact(transaction); };
-  return {std::move(proposal), bytes, attempt};
+  return {.proposal = std::move(proposal), .bytes = bytes, .waiter = attempt, .is_read_only = !may_write_};
 }
 
 void BlockedClients::Begin(std::shared_ptr<BlockedCommand> command) {
@@ -105,6 +104,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     command->job_.context.keys.RemoveRepetitions();
   }
   if (!operations.ok() || reply.bytes() > 0 || command->is_given_up_) {
+    command->has_found_nothing_ = operations.ok() && reply.bytes() == 0;
     if (reply.bytes() == 0) reply.NullArray();
     command->finished_bytes_.Set(reply.bytes());
     End(command.get());
@@ -117,7 +117,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
   return operations;
 }
 
-// The elements may have arrived in this group, so that the line has not noticed them yet.
+// The retries of the line may be paused.
 bool BlockedClients::MustYield(const BlockedCommand& command, const LineName& name) {
   const auto line = lines_.find(name);
   if (line == lines_.end() || line->second.commands.begin()->first == command.arrival_) return false;
@@ -161,35 +161,27 @@ void BlockedClients::NoteGrowth(const std::string& key) {
   }
 }
 
-void BlockedClients::OnWrite(const absl::StatusOr<std::vector<Operation>>& operations) {
-  if (lines_.empty()) return;
-  if (!operations.ok()) return RetryNext();
-  for (const Operation& operation : *operations) {
-    const auto* const change = operation.As<action::ChangeCollection>();
-    if (change != nullptr && change->adds) NoteGrowth(operation.key);
+void BlockedClients::OnKeyChanges(absl::Span<const KeyChange> changes) {
+  if (!lines_.empty()) {
+    for (const KeyChange& change : changes) {
+      if (change.has_grown) NoteGrowth(change.key);
+    }
   }
   RetryNext();
-}
-
-void BlockedClients::OnGroup(const std::vector<std::string>& grown_keys) {
-  for (const std::string& key : grown_keys) NoteGrowth(key);
-  RetryNext();
-  if (!is_retrying_ && !grown_.empty()) executor_->RequestGroup();
 }
 
 // One entry of a stream may go to thousands of readers. So the retries pause while their replies take up the
 // memory.
 void BlockedClients::RetryNext() {
-  const Options& options = executor_->options();
   while (!is_retrying_ && !grown_.empty()) {
-    if (executor_->IsSaturated(Place::kDriver) || !options.budget->HasRoom()) return;
+    if (executor_->IsSaturated(Place::kDriver) || !backpressure_.HasRoom(may_write_)) return;
     const auto found = lines_.find(grown_.front());
     if (found != lines_.end() && found->second.next) {
       Line& line = found->second;
       if (const auto next = line.commands.lower_bound(*line.next); next != line.commands.end()) {
         line.next = next->first + 1;
         is_retrying_ = true;
-        return options.driver->ProposeFirst(WriteOf(next->second, /*is_retry=*/true));
+        return executor_->options().driver->ProposeFirst(WriteOf(next->second, /*is_retry=*/true));
       }
       line.next.reset();
     }

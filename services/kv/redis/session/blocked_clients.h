@@ -2,8 +2,7 @@
 //
 // The lines belong to the driver's thread. Each run of a command is an ordinary write of the driver, so no
 // element goes to two clients. When a key grows, the commands in its line run one after the other, ahead of
-// all other Redis writes, until the key is empty. So they share the commit of a local push, and follow that
-// of an element from another node.
+// all other Redis writes, until the key is empty. So they usually share the commit of the push.
 //
 // A session has at most one blocked command, and counts its memory. That bounds the lines.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BLOCKED_CLIENTS_H_
@@ -22,6 +21,7 @@
 
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/commands/job.h"
+#include "services/kv/redis/session/backpressure.h"
 #include "services/kv/redis/session/executor.h"
 #include "services/kv/redis/session/session_list.h"
 
@@ -45,7 +45,8 @@ class BlockedCommand {
   uint64_t until_ms() const { return until_ms_; }
   // Returns null until the reply is committed. The reply is empty if the command has come too late to run.
   const std::string* reply() const { return has_reply_ ? &reply_ : nullptr; }
-  // REQUIRES: there is a reply.
+  // Both require a reply. The first one tells whether it is the null reply of GiveUp.
+  bool has_found_nothing() const { return has_found_nothing_; }
   Context* context() { return &job_.context; }
 
  private:
@@ -65,23 +66,26 @@ class BlockedCommand {
   uint64_t arrival_ = 0;  // 0: it has not waited.
   std::vector<LineName> lines_;
   bool is_over_ = false;
+  bool has_found_nothing_ = false;
   std::string reply_;
   GaugeShare finished_bytes_;  // Of Executor::finished_bytes.
 };
 
 class BlockedClients {
  public:
-  // Both must outlive this object.
-  BlockedClients(Executor* executor, SessionList* sessions) : executor_(executor), sessions_(sessions) {}
+  // The pointers must outlive this object. may_write: of all its clients.
+  BlockedClients(Executor* executor, SessionList* sessions, const Backpressure* backpressure, bool may_write)
+      : executor_(executor), sessions_(sessions), backpressure_(*backpressure), may_write_(may_write) {}
 
   // For the server's thread. Begin runs the command, which then waits if it must.
   void Begin(std::shared_ptr<BlockedCommand> command);
   // Ends the wait with a null reply, unless the command gets another reply first. Idempotent.
   void GiveUp(std::shared_ptr<BlockedCommand> command);
 
-  // For the driver's thread: with the result of a Redis transaction, and after each group.
-  void OnWrite(const absl::StatusOr<std::vector<Operation>>& operations);
-  void OnGroup(const std::vector<std::string>& grown_keys);
+  // For the driver's thread. OnKeyChanges is as in DriverOptions.
+  void OnKeyChanges(absl::Span<const KeyChange> changes);
+  // Whether retries wait for memory. They go on at a later OnKeyChanges.
+  bool IsPaused() const { return !is_retrying_ && !grown_.empty(); }
 
  private:
   class Attempt;
@@ -103,6 +107,8 @@ class BlockedClients {
 
   Executor* const executor_;
   SessionList* const sessions_;
+  const Backpressure& backpressure_;
+  const bool may_write_;
   std::map<LineName, Line> lines_;
   std::deque<LineName> grown_;  // Has all lines with a `next`. RetryNext drops other names.
   uint64_t arrivals_ = 0;

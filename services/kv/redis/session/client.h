@@ -37,7 +37,7 @@ struct Client {
   const SocketInfo socket;
   Login login;
   Subscriber subscriber;
-  Multi multi = {};
+  Multi multi;
   Resp version = Resp::k2;
   int database = 0;
 

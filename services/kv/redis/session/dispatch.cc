@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/text.h"
@@ -21,7 +20,7 @@ bool IsSessionCommand(const Command& command) {
 
 // Whether the command waits for EXEC.
 bool IsQueued(const Command& command, const Multi& multi) {
-  return multi.IsOpen() && !IsOneOf(command.name, {"multi", "exec", "discard", "watch", "quit", "reset"});
+  return multi.IsOpen() && !command.Has(Command::kUnqueued);
 }
 
 std::string UnknownCommand(const Request& request) {
@@ -41,44 +40,38 @@ std::string UnknownCommand(const Request& request) {
 std::optional<std::string> Rejection(const Command& command, const Request& request, const Client& client) {
   if (!command.Accepts(request)) return WrongArity(command.name);
   if (auto missing = client.login.MissingRight(command.name, command.FlagsFor(request))) return missing;
-  if (client.OnlyListens() && !absl::EndsWith(command.name, "subscribe") &&
-      !IsOneOf(command.name, {"ping", "quit", "reset"})) {
+  if (client.OnlyListens() && !command.Has(Command::kSubscribed)) {
     return absl::StrCat(
         "ERR Can't execute '", command.name,
         "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context");
   }
-  if (command.run == nullptr && IsQueued(command, client.multi))
-    return "ERR Command not allowed inside a transaction";
+  if (!IsQueued(command, client.multi)) return std::nullopt;
+  if (command.Has(Command::kNoMulti)) return "ERR Command not allowed inside a transaction";
+  if (command.Has(Command::kNeedsSession) && !client.multi.HasRoomForGap(request)) {
+    return absl::StrCat("ERR the transaction has more than the allowed ", kGapBytesMax,
+                        " bytes of commands such as CLIENT and CONFIG; send them outside of MULTI");
+  }
   return std::nullopt;
 }
 
 void Reject(const Command* command, absl::string_view error, const SessionCall& call) {
   call.client.multi.NoteError();
   if (command != nullptr) ++command->statistics->rejected_calls;
-  if (command == nullptr || command->name != "exec") return call.reply.Error(error);
+  if (command == nullptr || !command->Has(Command::kExecutes)) return call.reply.Error(error);
   call.client.multi.Discard();
   call.reply.Error(
       absl::StrCat("EXECABORT Transaction discarded because of: ", absl::StripPrefix(error, "ERR ")));
 }
 
-// Client libraries give up if their handshake fails, but retry after LOADING. So these commands, which touch
-// no data, also work in a refused session.
-bool WorksWhileRefused(const Command& command) {
-  return IsOneOf(command.name, {"auth", "hello", "select", "client", "command", "info", "reset", "quit"});
-}
-
-void RejectAsLoading(const Command& command, const SessionCall& call) {
-  ++command.statistics->rejected_calls;
-  call.reply.Error(absl::StrCat("LOADING node ", call.hub.options.node_id, ": ",
-                                call.hub.route().status().value_or(FailoverStatus()).detail));
+std::string Loading(const Hub& hub) {
+  return absl::StrCat("LOADING node ", hub.options.node_id, ": ",
+                      hub.route().status().value_or(FailoverStatus()).detail);
 }
 
 void CountCall(const Command& command, const Request& request, Client* client) {
   command.statistics->calls.fetch_add(1, std::memory_order_relaxed);
   client->last_command.assign(command.name.data(), command.name.size());
-  if (request.size() > 1 &&
-      IsOneOf(command.name, {"client", "config", "script", "pubsub", "slowlog", "memory"}) &&
-      IsName(request[1], /*bytes_max=*/16))
+  if (request.size() > 1 && !command.subcommands.empty() && IsName(request[1], /*bytes_max=*/16))
     absl::StrAppend(&client->last_command, "|", absl::AsciiStrToLower(request[1]));
 }
 
@@ -92,8 +85,10 @@ void Enqueue(const Command* command, const SessionCall& call) {
   call.reply.Error(ErrorText(error));
 }
 
+}  // namespace
+
 void RunSessionCommand(const Command& command, const SessionCall& call) {
-  // Later reads must not see an earlier moment than a command such as WATCH or SUBSCRIBE.
+  // Later reads must not see an earlier moment than a command such as SUBSCRIBE.
   call.slice.snapshot.reset();
   const auto began = std::chrono::steady_clock::now();
   SessionCommands()[command.index].run(call);
@@ -102,8 +97,6 @@ void RunSessionCommand(const Command& command, const SessionCall& call) {
   call.slice.work_ns += duration_ns;
   if (call.reply.errors() > 0) ++command.statistics->failed_calls;
 }
-
-}  // namespace
 
 CommandTable NewCommandTable() {
   std::vector<Command> commands;
@@ -117,20 +110,21 @@ CommandTable NewCommandTable() {
 // | may block, or needs the session | it runs outside of the batch                    |
 bool MustAwaitBatch(const Command& command, const Multi& multi, const Batch& batch) {
   if (batch.empty() || IsQueued(command, multi)) return false;
-  const int flags = Command::kScans | (batch.NeedsDriver() ? 0 : Command::kWrites | Command::kScripts);
-  if (command.name == "exec") return multi.IsOpen() && (multi.queued().flags & flags) != 0;
-  if (IsSessionCommand(command)) return !IsOneOf(command.name, {"multi", "discard", "unwatch"});
-  return (command.flags & (flags | Command::kBlocks)) != 0;
+  const int flags = Command::kScans | (batch.NeedsDriver() ? 0 : Command::kNeedsDriver);
+  if (command.Has(Command::kExecutes)) return multi.IsOpen() && (multi.queued().flags & flags) != 0;
+  return command.Has(flags | Command::kBlocks) ||
+         (IsSessionCommand(command) && !command.Has(Command::kOvertakes));
 }
 
 void Dispatch(const Command* command, const SessionCall& call) {
   Request& request = call.request;
   if (command == nullptr) return Reject(command, UnknownCommand(request), call);
   if (const auto error = Rejection(*command, request, call.client)) return Reject(command, *error, call);
-  if (call.session.is_refused() && !WorksWhileRefused(*command)) return RejectAsLoading(*command, call);
+  if (call.session.is_refused() && !command->Has(Command::kLoading))
+    return Reject(command, Loading(call.hub), call);
   CountCall(*command, request, &call.client);
   if (IsQueued(*command, call.client.multi)) return Enqueue(command, call);
-  if (command->name != "exec") call.Show(request);
+  if (!command->Has(Command::kExecutes)) call.Show(request);
   if (IsSessionCommand(*command)) return RunSessionCommand(*command, call);
   if (call.client.OnlyListens() && request.size() <= 2) {  // PING, whose reply must look like a message.
     call.reply.Array(2);

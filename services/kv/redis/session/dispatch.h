@@ -18,8 +18,11 @@ CommandTable NewCommandTable();
 // Whether the session's batch has to finish before the command is dispatched.
 bool MustAwaitBatch(const Command& command, const Multi& multi, const Batch& batch);
 
-// command: null if the request names no supported one. May move from the request.
+// command: null if the request names no supported one. May move from the request, unless it sets
+// SessionCall::next_word.
 void Dispatch(const Command* command, const SessionCall& call);
+// For a command that has set SessionCall::next_word, and for a Job::Gap.
+void RunSessionCommand(const Command& command, const SessionCall& call);
 
 }  // namespace lamppost::kv::redis
 

@@ -68,24 +68,24 @@ class Executor::Timekeeper {
     Driver* const driver = executor_.options_.driver;
     const char* const why = driver->ContinueCommand(memory_bytes);
     if (why != nullptr && MayInterrupt()) return Interrupted(why);
-    if ((job_.context.rights & Command::kWrites) == 0 && spent_ms >= kReadOnlyTimeoutMs && HasComputed()) {
+    if (job_.IsReadOnlyUser()) {
+      // A busy machine must not fail a short script.
+      if (spent_ms < kReadOnlyTimeoutMs || !HasWorked(kReadOnlyTimeoutMs / 4)) return absl::OkStatus();
       return absl::ResourceExhaustedError(
-          absl::StrCat("the script of a read-only user has run for more than the allowed ",
+          absl::StrCat("the command of a read-only user has run for more than the allowed ",
                        kReadOnlyTimeoutMs, " ms and has no effect; split its work into several calls"));
     }
     return StartOverIf(spent_ms >= kQuickWriteMs && driver->HoldsUpEarlierWrites());
   }
 
-  // A busy machine must not fail a short script.
-  bool HasComputed() const { return CpuMs() >= kReadOnlyTimeoutMs / 4.0; }
-
   // Libraries treat an interruption as a failure of their work, so only a long job may get that error.
-  //
-  // | the job                                  | running_ms_ | CpuMs | is long |
-  // | waits for the disk again and again       | grows       | stays | yes     |
-  // | computes in a few large steps            | stays       | grows | yes     |
-  // | is short, but its thread has stood still | stays       | stays | no      |
-  bool MayInterrupt() const { return running_ms_ >= kUninterruptedMs || CpuMs() >= kUninterruptedMs; }
+  bool MayInterrupt() const { return HasWorked(kUninterruptedMs); }
+
+  // | the job                                  | running_ms_ | CpuMs | has worked |
+  // | waits for the disk again and again       | grows       | stays | yes        |
+  // | computes in a few large steps            | stays       | grows | yes        |
+  // | is short, but its thread has stood still | stays       | stays | no         |
+  bool HasWorked(uint64_t ms) const { return running_ms_ >= ms || CpuMs() >= static_cast<double>(ms); }
 
   double CpuMs() const { return 1000 * (ThreadCpuSeconds() - began_->cpu_seconds); }
 
@@ -101,10 +101,14 @@ class Executor::Timekeeper {
 };
 
 std::optional<Executor::Result> Executor::Run(Place place, bool may_start_over, Job* job,
-                                              Transaction* transaction, const Turn& turn, Reply* reply) {
+                                              Transaction* transaction, const Turn& turn, Reply* reply,
+                                              absl::FunctionRef<absl::Status()> check) {
   if (place != Place::kDriver) transaction->set_memory_bytes_max(options_.limits().read_bytes());
   Timekeeper timekeeper(this, place, may_start_over, job);
-  transaction->ObserveProgress([&] { return timekeeper.Check(transaction->memory_bytes()); });
+  transaction->ObserveProgress([&] {
+    const absl::Status status = check();
+    return status.ok() ? timekeeper.Check(transaction->memory_bytes()) : status;
+  });
   Result result = job->Run(transaction, turn, reply);
   transaction->ObserveProgress(nullptr);
   if (place == Place::kDriver) options_.driver->EndCommand();

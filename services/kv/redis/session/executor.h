@@ -3,7 +3,7 @@
 // | place         | for                                                    | function    |
 // | at once       | reads of committed data that is in memory              | TryRead     |
 // | the read pool | all other reads of committed data, and scans           | RunInPool   |
-// | the driver    | writes, scripts, and reads behind the session's writes | Propose     |
+// | the driver    | writes, scripts, WATCH, and reads behind any of these  | Propose     |
 //
 // Belongs to the server's thread, except where noted.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_EXECUTOR_H_
@@ -18,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "services/kv/driver/driver.h"
@@ -68,11 +69,13 @@ class Executor {
   bool IsOutdated(const Validity& validity) const;
   // Runs a job within the limits of its place. Errors as for Job::Run, and:
   // - DEADLINE_EXCEEDED after Options::command_timeout_ms; RESOURCE_EXHAUSTED after kReadOnlyTimeoutMs;
-  // - ABORTED if the node needs the thread; CANCELLED after SCRIPT KILL.
+  // - ABORTED if the node needs the thread; CANCELLED after SCRIPT KILL;
+  // - the error of `check`, which runs about every millisecond.
   // With may_start_over, returns nothing if the job is too long for this place or moment (limits.h).
   using Result = absl::StatusOr<std::vector<Operation>>;
   std::optional<Result> Run(Place place, bool may_start_over, Job* job, Transaction* transaction,
-                            const Turn& turn, Reply* reply);
+                            const Turn& turn, Reply* reply,
+                            absl::FunctionRef<absl::Status()> check = absl::OkStatus);
   // Aborts all long jobs from now on, because the node stops.
   void Stop() { is_stopping_ = true; }
   // The memory of the jobs that have finished on another thread, which no session counts yet. Each place has

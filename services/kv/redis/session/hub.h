@@ -12,6 +12,7 @@
 #include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/pause_watch.h"
 #include "services/kv/redis/session/publisher.h"
+#include "services/kv/redis/session/reader_line.h"
 #include "services/kv/redis/session/replica_waits.h"
 #include "services/kv/redis/session/session_list.h"
 #include "services/kv/redis/session/statistics.h"
@@ -23,8 +24,9 @@ struct Hub {
   Hub(Options port_options, const Poster& post);
 
   const PublishedRoute& route() const { return options.driver->route(); }
-  // As DriverOptions::on_group. Driver's thread only.
-  void OnGroup(const PeerCounts& peers, GroupChanges changes);
+  // As in DriverOptions. Driver's thread only.
+  void OnKeyChanges(absl::Span<const KeyChange> changes);
+  void OnGroup(const PeerCounts& peers, absl::Span<const KeyChange> changes);
 
   const Options options;
   Statistics statistics;
@@ -34,10 +36,13 @@ struct Hub {
   Environment environment;
   SessionList sessions;
   Backpressure backpressure;
+  ReaderLine reader_line;
   Publisher publisher;
   ReplicaWaits replica_waits;
   Executor executor;
   BlockedClients blocked_clients;
+  // For users who may not write. Their retries take turns, so the others must not wait behind them.
+  BlockedClients blocked_readers;
 };
 
 }  // namespace lamppost::kv::redis

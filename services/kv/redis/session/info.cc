@@ -84,10 +84,12 @@ std::string WitnessLines(const WitnessStatus& witness) {
                       "\nlamppost_witness_problem:", witness.problem, "\n");
 }
 
-std::string ReplicationLines(const Hub& hub) {
+// The role is that of ROLE.
+std::string ReplicationLines(const Hub& hub, bool is_refused) {
   const std::optional<FailoverStatus> published = hub.route().status();
   const FailoverStatus status = published.value_or(FailoverStatus());
-  return absl::StrCat("role:master\nconnected_slaves:", hub.statistics.answering_peers.load(),
+  return absl::StrCat(is_refused ? "role:slave\nmaster_link_status:down" : "role:master",
+                      "\nconnected_slaves:", hub.statistics.answering_peers.load(),
                       "\nlamppost_mode:", published && !status.is_independent ? "primary" : "independent",
                       "\nlamppost_primary:", status.primary, "\nlamppost_epoch:", status.epoch,
                       "\nlamppost_in_sync:", absl::StrJoin(status.in_sync, ","), "\n",
@@ -126,11 +128,9 @@ std::string KeyspaceLines(const KeyCounts& counts, uint64_t now_unix_ms) {
 
 }  // namespace
 
-void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* transaction, Reply* reply) {
-  const auto names = [&](absl::string_view section) {
-    return std::any_of(request.begin() + 1, request.end(),
-                       [&](const std::string& word) { return absl::EqualsIgnoreCase(word, section); });
-  };
+void ReplyInfo(const Hub& hub, const Request& request, const Context& context, Transaction* transaction,
+               Reply* reply) {
+  const auto names = [&](absl::string_view section) { return HasOption(request, 1, section); };
   const bool wants_all = names("all") || names("everything");
   const bool wants_default = request.size() == 1 || names("default");
   const auto wants = [&](absl::string_view section) {
@@ -144,9 +144,9 @@ void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* 
   };
   const Statistics& statistics = hub.statistics;
   const NodeState state = hub.options.driver->state();
-  const bool is_refused = transaction == nullptr;
+  const bool is_refused = context.is_refused;
   const bool can_count =
-      !is_refused && CheckState(state, Need::kKeys).ok() && (rights & Command::kReads) != 0;
+      !is_refused && CheckState(state, Need::kKeys).ok() && (context.rights & Command::kReads) != 0;
   // Each visit may read the disk while all other clients wait. The stored counts are about 100 ms old.
   constexpr size_t kExpiredVisitsMax = 500;
   const KeyCounts counts = can_count && (wants("Stats") || wants("Keyspace"))
@@ -168,7 +168,7 @@ void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* 
                         "\nrdb_bgsave_in_progress:0\naof_enabled:1\naof_rewrite_in_progress:0\n");
   });
   add("Stats", [&] { return StatisticsLines(hub, counts); });
-  add("Replication", [&] { return ReplicationLines(hub); });
+  add("Replication", [&] { return ReplicationLines(hub, is_refused); });
   add("CPU", [&] {
     return absl::StrFormat("used_cpu_sys:%.6f\nused_cpu_user:%.6f\n", seconds(usage.ru_stime),
                            seconds(usage.ru_utime));

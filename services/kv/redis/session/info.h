@@ -9,9 +9,9 @@
 
 namespace lamppost::kv::redis {
 
-// rights: as in Context. Thread-safe, so transactions and scripts can call it, too.
-// transaction: null for a refused session, which sees the node as loading.
-void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* transaction, Reply* reply);
+// Thread-safe, so transactions and scripts can call it, too.
+void ReplyInfo(const Hub& hub, const Request& request, const Context& context, Transaction* transaction,
+               Reply* reply);
 
 }  // namespace lamppost::kv::redis
 

@@ -35,6 +35,8 @@ class InputBuffer {
   // Drops all requests, and frees their memory.
   void Clear();
 
+  // Whether Peek has anything to look at.
+  bool HasBytes() const { return next_ || !blocks_.empty(); }
   size_t unparsed_bytes() const { return unparsed_bytes_; }
   size_t parsed_bytes() const { return parser_.bytes() + (next_ ? BytesOf(*next_) : 0); }
 

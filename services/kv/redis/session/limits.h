@@ -58,6 +58,11 @@ inline constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // For strange
 inline constexpr size_t kSubscriberBytesMax = size_t{32} << 20;   // As in Redis.
 // While a session is busy, it reads this far ahead.
 inline constexpr size_t kReadAheadBytes = size_t{256} << 10;
+// A user who may not write has requests of at most this many words, so that no pass over them takes long.
+inline constexpr size_t kReadOnlyArgumentsMax = size_t{1} << 20;
+// The commands of a MULTI that need their session, such as CONFIG, run without a pause. They have this size
+// at most, which suffices for more than a hundred.
+inline constexpr size_t kGapBytesMax = size_t{16} << 10;
 // The limits of Redis for clients that have not authenticated.
 inline constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
 inline constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;

@@ -57,6 +57,10 @@ int Login::Rights() const {
          has(Right::kAdmin, Command::kAdministers);
 }
 
+bool Login::MayWrite() const {
+  return caller_ && caller_->roles.May(security::Right::kWrite);
+}
+
 std::optional<std::string> Login::MissingRight(absl::string_view name, int flags) const {
   if ((flags & Command::kAnyUser) != 0) return std::nullopt;
   if (!caller_) return "NOAUTH Authentication required.";

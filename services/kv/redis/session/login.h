@@ -31,6 +31,7 @@ class Login {
   // Empty unless IsKnown.
   std::string user() const { return caller_ ? caller_->identity.name : ""; }
   int Rights() const;  // Of Command::kRights.
+  bool MayWrite() const;
   // Returns the error for a command with this name and these Command::Flags, unless the client may run it.
   std::optional<std::string> MissingRight(absl::string_view name, int flags) const;
 

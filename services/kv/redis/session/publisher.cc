@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <functional>
 #include <optional>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -15,24 +16,24 @@ constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
 constexpr size_t kEventsInATurn = 500;
 constexpr size_t kEventWorkInATurn = size_t{2} << 20;
 
-size_t BytesOfEvent(const KeyEvent& event) {
-  return sizeof(event) + event.key.size();
-}
-
 }  // namespace
 
 void Publisher::Publish(const Publication& publication) {
   subscriptions_.Publish(publication, std::bind_front(&Publisher::Deliver, this));
 }
 
-void Publisher::OnGroup(std::vector<KeyEvent> events) {
+void Publisher::OnGroup(absl::Span<const KeyChange> changes) {
+  std::vector<Notification> events;
+  for (const KeyChange& change : changes) {
+    for (const KeyEvent& event : change.events) events.push_back({change.key, event});
+  }
   if (events.empty()) return;
   largest_bytes_ = std::min<size_t>(largest_bytes_, unpublished_bytes_);
   // Subscribers lose their connections rather than events, so that they notice.
   if (unpublished_bytes_ > largest_bytes_ + kUnpublishedBytesMax)
     return post_(0, [this] { CloseSubscribers(); });
   size_t bytes = 0;
-  for (const KeyEvent& event : events) bytes += BytesOfEvent(event);
+  for (const Notification& event : events) bytes += event.bytes();
   unpublished_bytes_ += bytes;
   largest_bytes_ = std::max(largest_bytes_, bytes);
   post_(0, [this, events = std::move(events)] {
@@ -49,8 +50,23 @@ void Publisher::Show(absl::string_view lines) {
   }
 }
 
+void Publisher::Dismiss(Subscriber subscriber) {
+  size_t work_ns = 0;
+  if (subscriber.RemoveSome(&work_ns)) return;
+  if (leaving_.empty()) post_(0, [this] { DismissSome(); });
+  leaving_.push_back(std::move(subscriber));
+}
+
+void Publisher::DismissSome() {
+  for (size_t work_ns = 0; !leaving_.empty() && leaving_.front().RemoveSome(&work_ns);) leaving_.pop_front();
+  if (!leaving_.empty()) post_(0, [this] { DismissSome(); });
+}
+
+// A node that may not serve sends no notifications, because the changes that it sees may be outdated.
 void Publisher::Deliver(uint64_t client, const Subscriptions::Message& message) {
-  sessions_.all().at(client)->Push(Command::kReads, [&](Reply* reply) {
+  Session* const session = sessions_.Find(client);
+  if (session == nullptr || session->is_refused()) return;
+  session->Push(Command::kReads, [&](Reply* reply) {
     reply->Push(message.topic == Topic::kPattern ? 4 : 3);
     reply->Bulk(absl::StrCat(PrefixOf(message.topic), "message"));
     if (message.topic == Topic::kPattern) reply->Bulk(message.name);
@@ -63,16 +79,17 @@ void Publisher::Deliver(uint64_t client, const Subscriptions::Message& message) 
 void Publisher::PublishSome() {
   size_t work = 0;
   for (size_t i = 0; i < kEventsInATurn && work < kEventWorkInATurn && !events_.empty(); ++i) {
-    work += subscriptions_.Publish(events_.front(), std::bind_front(&Publisher::Deliver, this));
-    unpublished_bytes_ -= BytesOfEvent(events_.front());
+    work += subscriptions_.Publish(events_.front().key, events_.front().event,
+                                   std::bind_front(&Publisher::Deliver, this));
+    unpublished_bytes_ -= events_.front().bytes();
     events_.pop_front();
   }
   // Otherwise the patterns of one client could cost all subscribers their connections.
   if (work >= kEventWorkInATurn && unpublished_bytes_ > kUnpublishedBytesMax / 4) {
-    if (const std::optional<uint64_t> client = subscriptions_.CostliestClient())
-      sessions_.all().at(*client)->Fail(
-          absl::StrCat("more than ", kUnpublishedBytesMax / 4,
-                       " bytes of notifications wait, and this connection has the most patterns"));
+    const std::optional<uint64_t> client = subscriptions_.CostliestClient();
+    if (Session* const session = client ? sessions_.Find(*client) : nullptr)
+      session->Fail(absl::StrCat("more than ", kUnpublishedBytesMax / 4,
+                                 " bytes of notifications wait, and this connection has the most patterns"));
   }
   if (!events_.empty()) post_(0, [this] { PublishSome(); });
 }

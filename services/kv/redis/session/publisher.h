@@ -10,13 +10,14 @@
 #include <cstdint>
 #include <deque>
 #include <set>
+#include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/strings/string_view.h"
 #include "services/kv/redis/commands/subscriptions.h"
 #include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/session_list.h"
+#include "services/kv/redis/session/subscriber.h"
 
 namespace lamppost::kv::redis {
 
@@ -27,8 +28,10 @@ class Publisher {
       : post_(std::move(post)), sessions_(*sessions), subscriptions_(*subscriptions) {}
 
   void Publish(const Publication& publication);
-  // Call it on the driver's thread with the events of each group.
-  void OnGroup(std::vector<KeyEvent> events);
+  // Call it on the driver's thread with the changes of each group.
+  void OnGroup(absl::Span<const KeyChange> changes);
+  // Ends the subscriptions of a client that leaves. If there are very many, that takes several turns.
+  void Dismiss(Subscriber subscriber);
 
   void AddMonitor(uint64_t client) { monitors_.insert(client); }
   void RemoveMonitor(uint64_t client) { monitors_.erase(client); }
@@ -38,15 +41,24 @@ class Publisher {
   void Show(absl::string_view lines);
 
  private:
+  struct Notification {
+    std::string key;
+    KeyEvent event;
+
+    size_t bytes() const { return sizeof(*this) + key.size(); }
+  };
+
   void Deliver(uint64_t client, const Subscriptions::Message& message);
   void PublishSome();
   void CloseSubscribers();
+  void DismissSome();
 
   const Poster post_;
   const SessionList& sessions_;
   const Subscriptions& subscriptions_;
   std::set<uint64_t> monitors_;
-  std::deque<KeyEvent> events_;               // Not published yet.
+  std::deque<Subscriber> leaving_;
+  std::deque<Notification> events_;           // Not published yet.
   std::atomic<size_t> unpublished_bytes_{0};  // Of these, and of the events on their way to this thread.
   // Of the largest group among them, which does not count, so that one command always fits. Driver's thread.
   size_t largest_bytes_ = 0;

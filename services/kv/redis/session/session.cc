@@ -1,6 +1,7 @@
 #include "services/kv/redis/session/session.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -24,11 +25,13 @@ Session::Session(Hub* hub, Transport* transport, SocketInfo socket, std::string 
       id_(hub->sessions.Add(this)),
       validity_{route_version, hub->pause_watch.pauses()},
       client_{id_, socket, Login(hub->options.gate, socket.peer, std::move(certificates)),
-              Subscriber(id_, &hub->environment.subscriptions, hub->options.driver)},
-      batch_(&hub->executor, &hub->blocked_clients, validity_),
+              Subscriber(id_, &hub->environment.subscriptions, hub->options.driver),
+              Multi(&hub->environment.watched_keys)},
+      batch_(&hub->executor, validity_),
       output_(&hub->route(), route_version),
       account_(hub->options.budget.get(), [hub, id = id_] { hub->sessions.Wake(id); }),
       buffer_bytes_(&hub->statistics.buffer_bytes),
+      reader_bytes_(hub->backpressure.reader_bytes()),
       blocked_(&hub->statistics.blocked) {}
 
 void Session::Refuse() {
@@ -43,12 +46,18 @@ void Session::Receive(absl::string_view bytes) {
     Fail(absl::StrCat("more than ", kStrangerInputBytesMax, " bytes of requests wait; authenticate first"));
 }
 
+void Session::EndInput() {
+  input_.End();
+  batch_.EndLongReads();
+}
+
 // Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
-// send nothing while they wait for a commit, so a read would be in vain. During a scan, it notices a reset.
+// send nothing while they wait for a commit, so a read would be in vain. During a scan, or while a job
+// waits for its turn, it notices that the client is gone.
 bool Session::WantsInput() const {
   if (input_.has_ended()) return false;
   if (phase_ != Phase::kOpen) return phase_ == Phase::kFailing;
-  if (is_throttled_ || (Is<ForBatch>() && batch_.NeedsDriver())) return false;
+  if (is_throttled_ || (Is<ForBatch>() && batch_.NeedsDriver() && client_.login.MayWrite())) return false;
   return input_.unparsed_bytes() < kReadAheadBytes || IsOutputFull() || Is<ForElements>() ||
          Is<ForReplicas>();
 }
@@ -68,7 +77,7 @@ size_t Session::Advance() {
   RefreshLogin();
   if (phase_ == Phase::kEnded) return 0;
   is_throttled_ = !AskForMemory();
-  const size_t commands = RunCommands();
+  const size_t commands = RunInTurn();
   // One batch may overlap with held replies, so a pipeline adds only few writes that may be undone.
   const bool awaits_release = output_.IsHeld() && !output_.tail()->empty();
   if (phase_ != Phase::kEnded && Is<Ready>() && !batch_.empty() && !IsOutputFull() && !is_throttled_ &&
@@ -83,26 +92,42 @@ size_t Session::Advance() {
   return client_.login.IsKnown() ? commands : 0;
 }
 
+// As RunCommands, but a user who may not write has to wait for its turn.
+size_t Session::RunInTurn() {
+  PollWait();
+  if (client_.login.MayWrite()) return RunCommands();
+  const bool has_requests = running_ || input_.HasBytes();
+  if (!has_requests || !Is<Ready>() || phase_ != Phase::kOpen) return RunCommands();
+  ReaderLine& line = hub_->reader_line;
+  if (!line.IsOpen()) {
+    line.Join(rank_, id_, [this, owner = transport_->KeepAlive()] { Wake(); });
+    return 0;
+  }
+  const TimeShare::Clock::time_point began = TimeShare::Clock::now();
+  const size_t commands = RunCommands();
+  rank_ = line.Spend(began);
+  return commands;
+}
+
 // Returns their number.
 size_t Session::RunCommands() {
   TimeSlice slice;
   size_t commands = 0;
   std::string later_reply;
-  PollWait();
   for (; Is<Ready>() && phase_ == Phase::kOpen && !is_throttled_ && batch_.IsOpen() && !IsOutputFull();
        ++commands) {
     if (commands == kSliceCommandsMax || slice.work_ns >= kSliceWorkNs) {
       Wake();
       break;
     }
-    const Request* const next = NextRequest();
-    if (next == nullptr) break;
-    const Command* const command = hub_->environment.commands.Find(next->front());
-    if (command != nullptr && MustAwaitBatch(*command, client_.multi, batch_)) break;
-    Request request = input_.Take();
+    if (!running_ && !TakeRequest()) break;
     Reply reply(batch_.empty() ? output_.tail() : &later_reply, client_.version,
                 hub_->options.limits().reply_bytes());
-    Dispatch(command, {request, reply, client_, *this, *hub_, slice});
+    auto& [command, request, next_word, bytes] = *running_;
+    const SessionCall call = {request, reply, client_, *this, *hub_, slice, next_word};
+    next_word == 0 ? Dispatch(command, call) : RunSessionCommand(*command, call);
+    if (next_word != 0 && bytes == 0) bytes = BytesOf(request);
+    if (next_word == 0) running_.reset();
     if (reply.IsTooLarge()) {
       reply.Clear();
       Fail(absl::StrCat("a reply has more than the allowed ", reply.bytes_max(), " bytes"));
@@ -116,11 +141,21 @@ size_t Session::RunCommands() {
   return commands;
 }
 
+// Sets running_, unless no request can run yet.
+bool Session::TakeRequest() {
+  const Request* const next = NextRequest();
+  if (next == nullptr) return false;
+  const Command* const command = hub_->environment.commands.Find(next->front());
+  if (command != nullptr && MustAwaitBatch(*command, client_.multi, batch_)) return false;
+  running_ = {command, input_.Take()};
+  return true;
+}
+
 // Returns null if there is none. Leaves kOpen if there will never be one.
 const Request* Session::NextRequest() {
-  const absl::StatusOr<const Request*> next =
-      input_.Peek(client_.login.IsKnown() ? RequestLimits{.bytes_max = hub_->options.limits().request_bytes()}
-                                          : kStrangerLimits);
+  RequestLimits limits = {.bytes_max = hub_->options.limits().request_bytes()};
+  if (!client_.login.MayWrite()) limits.arguments_max = kReadOnlyArgumentsMax;
+  const absl::StatusOr<const Request*> next = input_.Peek(client_.login.IsKnown() ? limits : kStrangerLimits);
   if (next.ok()) {
     if (*next == nullptr && input_.has_ended()) Drain();
     return *next;
@@ -139,21 +174,28 @@ const Request* Session::NextRequest() {
   return nullptr;
 }
 
+void Session::Describe(Context* context) const {
+  context->rights = client_.login.Rights();
+  context->is_monitored = hub_->publisher.HasMonitors();
+  context->is_refused = is_refused_;
+}
+
 void Session::Run(Job&& job, TimeSlice* slice, Reply* reply) {
   if (const absl::Status status = job.CheckAllowed(hub_->options.driver->state()); !status.ok())
     return reply->Error(ErrorText(status));
   job.database = client_.database;
-  job.context.rights = client_.login.Rights();
-  job.context.is_monitored = hub_->publisher.HasMonitors();
+  Describe(&job.context);
   if (job.NeedsDriver() && job.MayBlock()) return AwaitElements(std::move(job));
-  if (job.NeedsDriver() || (job.flags & Command::kScans) != 0 || (job.UsesKeys() && !batch_.empty()))
-    return batch_.Add(std::move(job), client_.version);
+  const bool is_quick =
+      (job.flags & (Command::kNeedsDriver | Command::kScans | Command::kNeedsSession)) == 0 &&
+      job.bytes <= Backpressure::kSmallBytesMax;
+  if (!is_quick || (job.UsesKeys() && !batch_.empty())) return batch_.Add(std::move(job), client_.version);
 
   const std::optional<absl::Status> status = hub_->executor.TryRead(&job, slice, reply);
   const size_t reply_bytes = reply->bytes();
   const bool is_large = reply_bytes > Backpressure::kSmallBytesMax;
-  is_throttled_ =
-      is_large && job.UsesKeys() && !hub_->backpressure.Admit(id_, Backpressure::Demand::kLargeReply);
+  is_throttled_ = is_large && job.UsesKeys() &&
+                  !hub_->backpressure.Admit(id_, Backpressure::Demand::kLargeReply, client_.login.MayWrite());
   if (!status || !status->ok() || is_throttled_) {
     reply->Clear();
     if (is_large) output_.tail()->shrink_to_fit();
@@ -168,6 +210,24 @@ void Session::Run(Job&& job, TimeSlice* slice, Reply* reply) {
   if (!job.block.keys.empty()) return AwaitElements(std::move(job));
   client_.database = job.database;
   Finish(&job.context);
+}
+
+void Session::FillGaps(Job* job, std::string* reply) {
+  if (phase_ == Phase::kEnded) return;
+  std::string filled;
+  size_t copied_bytes = 0;
+  for (const Job::Gap& gap : job->gaps) {
+    filled.append(*reply, copied_bytes, gap.reply_offset - copied_bytes);
+    copied_bytes = gap.reply_offset;
+    auto& [command, request] = job->invocations[gap.invocation];
+    Reply part(&filled, client_.version);
+    TimeSlice slice;
+    size_t next_word = 0;
+    RunSessionCommand(*command,
+                      {request, part, client_, *this, *hub_, slice, next_word, /*is_in_exec=*/true});
+    job->context.errors += part.errors();
+  }
+  *reply = std::move(filled.append(*reply, copied_bytes));
 }
 
 // Passes on the results of a job that has ended, and holds its reply. A message waits for all earlier writes,
@@ -199,14 +259,14 @@ void Session::Await(State state) {
 
 void Session::AwaitBatch() {
   Await(ForBatch());
-  if (input_.has_ended()) batch_.EndLongScans();
   batch_.Start([this, owner = transport_->KeepAlive()](Batch::Outcome outcome) {
     Resume();
     if (outcome.is_outdated) Kill();
-    batch_.TakeReplies(output_.tail(), &client_.database, [&](Job&& job) {
-      if (job.block.keys.empty()) return Finish(&job.context, outcome.commit_number);
-      if (phase_ != Phase::kEnded) AwaitElements(std::move(job));
-    });
+    batch_.TakeReplies(output_.tail(), &client_.database, std::bind_front(&Session::FillGaps, this),
+                       [&](Job&& job) {
+                         if (job.block.keys.empty()) return Finish(&job.context, outcome.commit_number);
+                         if (phase_ != Phase::kEnded) AwaitElements(std::move(job));
+                       });
     // Otherwise a long pipeline would keep its turn.
     if (batch_.empty()) hub_->backpressure.Leave(id_);
     CountBytes();
@@ -215,10 +275,11 @@ void Session::AwaitBatch() {
 }
 
 void Session::AwaitElements(Job&& job) {
+  BlockedClients* const clients = job.IsReadOnlyUser() ? &hub_->blocked_readers : &hub_->blocked_clients;
   const auto command =
       std::make_shared<BlockedCommand>(&hub_->executor, id_, validity_, std::move(job), client_.version);
-  Await(ForElements{command});
-  hub_->blocked_clients.Begin(command);
+  Await(ForElements{clients, command});
+  clients->Begin(command);
 }
 
 void Session::AwaitReplicas(std::shared_ptr<ReplicaWait> wait) {
@@ -236,38 +297,42 @@ void Session::PollWait() {
   if (Is<ForReplicas>()) Poll(std::get<ForReplicas>(state_));
 }
 
-// Without further input, the client may be gone, and an element for it would be lost.
+// A client whose input has ended may be gone, and an element for it would be lost. So its wait ends, as it
+// does when the session drains. A null reply would tell of a timeout that has not passed. As in Redis, the
+// client gets no reply instead, and its later commands do not run, so that it can send them all again.
+bool Session::MustStopWaiting() const {
+  return phase_ != Phase::kOpen || input_.has_ended();
+}
+
 void Session::Poll(ForElements waiting) {
   constexpr uint64_t kDayMs = 24 * 3600 * 1000;
   BlockedCommand& blocked = *waiting.command;
   if (client_.login.MissingRight("", blocked.command().flags))
     return Disconnect("its user has lost a role while it waited");
   if (const std::string* const reply = blocked.reply()) {
-    if (reply->empty()) Kill();
+    Resume();
+    if (reply->empty()) return Kill();
+    if (blocked.has_found_nothing() && MustStopWaiting()) return Drain();
     if (absl::StartsWith(*reply, "-")) ++hub_->statistics.errors;
     output_.tail()->append(*reply);
-    Finish(blocked.context());
-    return Resume();
+    return Finish(blocked.context());
   }
   const uint64_t now_ms = MonotonicMs();
   const uint64_t until_ms = blocked.IsWaiting() ? blocked.until_ms() : UINT64_MAX;
-  const bool is_due = phase_ != Phase::kOpen || input_.has_ended() || now_ms >= until_ms;
-  if (is_due) hub_->blocked_clients.GiveUp(waiting.command);
+  const bool is_due = MustStopWaiting() || now_ms >= until_ms;
+  if (is_due) waiting.clients->GiveUp(waiting.command);
   transport_->WakeAt(std::min(is_due ? UINT64_MAX : until_ms, now_ms + kDayMs));
 }
 
-// Without further input, the client may be gone, so WAIT ends as well.
 void Session::Poll(ForReplicas waiting) {
   ReplicaWait& wait = *waiting.wait;
   const int64_t holders = wait.holders;
-  if (phase_ == Phase::kOpen) {
-    if (holders < 0) return transport_->WakeAt(MonotonicMs() + kFirstCountPollMs);
-    if (holders < wait.wanted && !input_.has_ended() && MonotonicMs() < wait.until_ms)
-      return transport_->WakeAt(wait.until_ms);
-  }
+  if (holders < 0 && phase_ == Phase::kOpen) return transport_->WakeAt(MonotonicMs() + kFirstCountPollMs);
+  const bool has_result = holders >= 0 && (holders >= wait.wanted || MonotonicMs() >= wait.until_ms);
+  if (!has_result && !MustStopWaiting()) return transport_->WakeAt(wait.until_ms);
   wait.is_over = true;
-  Reply(output_.tail(), client_.version).Integer(std::max<int64_t>(holders, 0));
   Resume();
+  has_result ? Reply(output_.tail(), client_.version).Integer(holders) : Drain();
 }
 
 void Session::Push(int right, absl::FunctionRef<void(Reply*)> write) {
@@ -320,7 +385,7 @@ void Session::Disconnect(absl::string_view why) {
 void Session::Close() {
   phase_ = Phase::kEnded;
   if (Is<ForReplicas>()) std::get<ForReplicas>(state_).wait->is_over = true;
-  if (Is<ForElements>()) hub_->blocked_clients.GiveUp(std::get<ForElements>(state_).command);
+  if (const auto* waiting = std::get_if<ForElements>(&state_)) waiting->clients->GiveUp(waiting->command);
   if (Is<ForReplicas>() || Is<ForElements>()) Resume();
   batch_.Cancel();
   DropRequests();
@@ -332,8 +397,9 @@ void Session::Close() {
 // Frees everything that only further commands would need.
 void Session::DropRequests() {
   input_.Clear();
+  running_.reset();
   client_.multi.Discard();
-  client_.subscriber.Clear();
+  hub_->publisher.Dismiss(client_.subscriber.Take());
   hub_->publisher.RemoveMonitor(id_);
   hub_->backpressure.Leave(id_);
 }
@@ -344,7 +410,8 @@ bool Session::IsOutputFull() const {
 }
 
 size_t Session::RequestBytes() const {
-  return input_.unparsed_bytes() + input_.parsed_bytes() + batch_.bytes() + client_.multi.queued_bytes();
+  return input_.unparsed_bytes() + input_.parsed_bytes() + (running_ ? running_->bytes : 0) + batch_.bytes() +
+         client_.multi.queued_bytes();
 }
 
 // Returns whether the session may go on.
@@ -355,7 +422,8 @@ bool Session::AskForMemory() {
     if (batch_.expected_reply_bytes() > Backpressure::kSmallBytesMax) demand = kLargeReply;
     if (RequestBytes() > Backpressure::kSmallBytesMax) demand = kLargeRequests;
   }
-  return hub_->backpressure.Admit(id_, demand);
+  // A stranger needs little memory, and may be about to log in as a writer.
+  return hub_->backpressure.Admit(id_, demand, client_.login.MayWrite() || !client_.login.IsKnown());
 }
 
 void Session::CountBytes() {
@@ -368,6 +436,7 @@ void Session::CountBytes() {
                          (!client_.subscriber.empty() || hub_->publisher.IsMonitor(id_)));
   account_.Set(bytes);
   buffer_bytes_.Set(bytes);
+  reader_bytes_.Set(client_.login.IsKnown() && !client_.login.MayWrite() ? bytes : 0);
   blocked_.Set(IsBlocked() ? 1 : 0);
 }
 

@@ -13,7 +13,7 @@
 // end. Each of these transitions does nothing if the session is already in that phase, or in a later one:
 //
 // | transition | to        | the client still gets                  | when                                  |
-// | Drain      | kDraining | the replies to the begun commands      | QUIT, end of input, hand-over, a stop |
+// | Drain      | kDraining | the replies that need no waiting       | QUIT, end of input, hand-over, a stop |
 // | Fail       | kFailing  | the same, and then an error            | it breaks the protocol or a limit     |
 // | Kill       | kEnded    | nothing                                | CLIENT KILL, or no reply is possible  |
 //
@@ -61,14 +61,15 @@ class Session {
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
 
-  // For Route::Kind::kRefuse, before the first input. The client can then only log in, set up its connection
-  // and read INFO. Every other command gets LOADING, and no reply waits for a lease.
+  // For Route::Kind::kRefuse, before the first input. Commands without Command::kLoading then get LOADING,
+  // and no reply waits for a lease.
   void Refuse();
 
   // For the transport. Call Advance after Receive, EndInput and EndWrite.
   void Receive(absl::string_view bytes);
-  // No more input follows. The complete requests are still answered, but long scans with an error.
-  void EndInput() { input_.End(); }
+  // No more input follows. The complete requests are still answered, but long reads with an error. A command
+  // that has to wait gets no reply, and the later ones do not run.
+  void EndInput();
   // Both as for OutputBuffer.
   void EndWrite() { output_.EndWrite(hub_->options.MayKeepBuffers(hub_->statistics.connections)); }
   absl::string_view BeginWrite() { return output_.BeginWrite(); }
@@ -90,6 +91,8 @@ class Session {
   // For the commands of this session. Run appends the job's reply if it is ready at once.
   void Run(Job&& job, TimeSlice* slice, Reply* reply);
   void AwaitReplicas(std::shared_ptr<ReplicaWait> wait);
+  // Sets what a job knows of its client.
+  void Describe(Context* context) const;
 
   // For the parts of the hub.
   void Wake() { transport_->Wake(); }
@@ -110,12 +113,20 @@ class Session {
   struct Ready {};
   struct ForBatch {};
   struct ForElements {
+    BlockedClients* clients;
     std::shared_ptr<BlockedCommand> command;
   };
   struct ForReplicas {
     std::shared_ptr<ReplicaWait> wait;
   };
   using State = std::variant<Ready, ForBatch, ForElements, ForReplicas>;
+  // A request that has left the input; see SessionCall::next_word.
+  struct Running {
+    const Command* command;
+    Request request;
+    size_t next_word = 0;
+    size_t bytes = 0;  // Set once it needs a further slice.
+  };
 
   template <typename Alternative>
   bool Is() const {
@@ -126,10 +137,14 @@ class Session {
   void AwaitElements(Job&& job);
   void Resume();
   void PollWait();
+  bool MustStopWaiting() const;
   void Poll(ForElements waiting);
   void Poll(ForReplicas waiting);
 
+  size_t RunInTurn();
   size_t RunCommands();
+  bool TakeRequest();
+  void FillGaps(Job* job, std::string* reply);
   const Request* NextRequest();
   void Finish(Context* context, uint64_t commit_number_max = UINT64_MAX);
   void RefreshLogin();
@@ -148,17 +163,20 @@ class Session {
   const Validity validity_;
   Client client_;
   InputBuffer input_;
+  std::optional<Running> running_;
   Batch batch_;  // Empty in ForElements and ForReplicas.
   OutputBuffer output_;
 
   State state_;
   Phase phase_ = Phase::kOpen;
   bool is_refused_ = false;
+  ReaderLine::Rank rank_;
   std::string last_error_;     // In kFailing, until the earlier replies are in the output.
   bool is_throttled_ = false;  // By Backpressure. The session neither reads nor starts commands.
 
   BufferBudget::Account account_;
   GaugeShare buffer_bytes_;
+  GaugeShare reader_bytes_;
   GaugeShare blocked_;
 };
 

@@ -41,27 +41,32 @@ void Discard(const SessionCall& call) {
   call.reply.Ok();
 }
 
+// A node without its data cannot tell whether a key changes. So the watch stays broken, and EXEC has no
+// effect.
 void Watch(const SessionCall& call) {
-  if (call.client.multi.IsOpen()) return call.reply.Error("ERR WATCH inside MULTI is not allowed");
+  Multi& multi = call.client.multi;
+  if (multi.IsOpen()) return call.reply.Error("ERR WATCH inside MULTI is not allowed");
   const Options& options = call.hub.options;
-  const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
-  Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
-  transaction.Fail(CheckState(options.driver->state(), Need::kKeys));
-  // All clients wait meanwhile. Only the processor time counts, so that a busy machine fails no WATCH.
-  transaction.ObserveProgress([end_seconds = 0.0]() mutable {
-    if (end_seconds == 0) end_seconds = ThreadCpuSeconds() + kReadOnlyTimeoutMs / 1000.0;
-    if (ThreadCpuSeconds() < end_seconds) return absl::OkStatus();
-    return absl::ResourceExhaustedError(absl::StrCat("WATCH has run for more than the allowed ",
-                                                     kReadOnlyTimeoutMs, " ms; watch fewer keys at once"));
-  });
-  for (size_t i = 1; i < call.request.size() && transaction.status().ok(); ++i) {
-    std::string key = StoredKey(call.client.database, call.request[i]);
-    const Timestamp version = transaction.VersionOf(key);
-    call.client.multi.Watch({std::move(key), version});
-    if (call.client.multi.watched_bytes() > options.limits().request_bytes())
-      return call.session.Fail(TooLargeForBuffers("transaction", options.limits().request_bytes()).message());
+  const size_t bytes = BytesOf(call.request) + call.request.size() * WatchedKeys::kBytesForAKey;
+  if (multi.watched_bytes() + bytes > options.limits().request_bytes())
+    return call.session.Fail(TooLargeForBuffers("transaction", options.limits().request_bytes()).message());
+  multi.Watch()->BeginCommand();
+  if (call.session.is_refused() || !CheckState(options.driver->state(), Need::kKeys).ok())
+    return call.reply.Ok();
+  Job job;
+  job.context.watch = multi.Watch();
+  const Command* const command = call.hub.environment.commands.Find(call.request[0]);
+  job.Add(command, std::move(call.request));
+  call.session.Run(std::move(job), &call.slice, &call.reply);
+}
+
+void WatchAtDriver(const Call& call) {
+  for (size_t i = 1; i < call.request.size(); ++i) {
+    call.transaction.NoteProgress(Transaction::kStepsForALookup +
+                                  call.request[i].size() / Transaction::kBytesInAStep);
+    if (!call.transaction.status().ok()) return;
+    call.context.watch->Add(call.Key(i), call.transaction.now_unix_ms());
   }
-  if (!transaction.status().ok()) return call.reply.Error(ErrorText(transaction.status()));
   call.reply.Ok();
 }
 
@@ -76,6 +81,12 @@ void Wait(const SessionCall& call) {
   if (!wanted) return call.reply.Error(kNotAnInteger);
   if (!timeout_ms) return call.reply.Error("ERR timeout is not an integer or out of range");
   if (*timeout_ms < 0) return call.reply.Error("ERR timeout is negative");
+  if (call.is_in_exec) {
+    // As in Redis, it does not wait. The reply of the EXEC waits for the in-sync replicas anyway.
+    const size_t in_sync = call.hub.route().status().value_or(FailoverStatus()).in_sync.size();
+    const bool is_on_disks = call.hub.options.driver->durability() == Durability::kSync;
+    return call.reply.Integer(is_on_disks && in_sync > 0 ? static_cast<int64_t>(in_sync - 1) : 0);
+  }
   auto wait = std::make_shared<ReplicaWait>();
   wait->client = call.client.id;
   wait->wanted = *wanted;
@@ -96,20 +107,30 @@ void ReplySubscription(const SessionCall& call, absl::string_view verb, Topic to
   call.reply.Integer(topic == Topic::kShard ? count(topic) : count(Topic::kChannel) + count(Topic::kPattern));
 }
 
+// Returns false, and lets the command go on at this word in a later slice, if the present one is used up.
+bool MayContinueAt(const SessionCall& call, size_t word) {
+  call.next_word = call.slice.work_ns < kSliceWorkNs ? 0 : word;
+  return call.next_word == 0;
+}
+
+// Patterns take no turns, so that no other client gets their room. There are few of them.
 template <Topic kTopic>
 void Subscribe(const SessionCall& call) {
-  const auto names = absl::MakeConstSpan(call.request).subspan(1);
-  for (const std::string& name : names) {
-    if (name.size() > kPatternBytesMax) return call.reply.Error(ChannelTooLong());
-  }
-  if (kTopic == Topic::kPattern) {
-    const absl::Status room = call.hub.environment.subscriptions.CheckRoom(call.client.id, names);
+  if (call.next_word == 0) {
+    const auto names = absl::MakeConstSpan(call.request).subspan(1);
+    for (const std::string& name : names) {
+      if (name.size() > kPatternBytesMax) return call.reply.Error(ChannelTooLong());
+    }
+    const absl::Status room = kTopic == Topic::kPattern
+                                  ? call.hub.environment.subscriptions.CheckRoom(call.client.id, names)
+                                  : absl::OkStatus();
     if (!room.ok()) return call.reply.Error(ErrorText(room));
   }
   const size_t bytes_max = call.hub.options.limits().request_bytes();
-  for (const std::string& name : names) {
-    call.client.subscriber.Add(kTopic, name, &call.slice.work_ns);
-    ReplySubscription(call, "subscribe", kTopic, &name);
+  for (size_t i = std::max<size_t>(call.next_word, 1); i < call.request.size(); ++i) {
+    if (kTopic != Topic::kPattern && !MayContinueAt(call, i)) return;
+    call.client.subscriber.Add(kTopic, call.request[i], &call.slice.work_ns);
+    ReplySubscription(call, "subscribe", kTopic, &call.request[i]);
     if (call.client.subscriber.bytes() <= bytes_max) continue;
     return call.session.Fail(
         absl::StrCat("the subscriptions take more than the allowed ", bytes_max, " bytes"));
@@ -119,11 +140,13 @@ void Subscribe(const SessionCall& call) {
 template <Topic kTopic>
 void Unsubscribe(const SessionCall& call) {
   const std::set<std::string>& subscribed = call.client.subscriber.NamesOf(kTopic);
-  const Request names = call.request.size() > 1 ? Request(call.request.begin() + 1, call.request.end())
-                                                : Request(subscribed.begin(), subscribed.end());
-  if (names.empty()) return ReplySubscription(call, "unsubscribe", kTopic, nullptr);
-  for (const std::string& name : names) {
-    call.client.subscriber.Remove(kTopic, name);
+  const bool removes_all = call.request.size() == 1;
+  if (removes_all && subscribed.empty()) return ReplySubscription(call, "unsubscribe", kTopic, nullptr);
+  for (size_t i = std::max<size_t>(call.next_word, 1);
+       removes_all ? !subscribed.empty() : i < call.request.size(); ++i) {
+    if (!MayContinueAt(call, i)) return;
+    const std::string name = removes_all ? *subscribed.begin() : call.request[i];
+    call.client.subscriber.Remove(kTopic, name, &call.slice.work_ns);
     ReplySubscription(call, "unsubscribe", kTopic, &name);
   }
 }
@@ -161,9 +184,10 @@ void Hello(const SessionCall& call) {
   if (!version) return call.reply.Error("ERR Protocol version is not an integer or out of range");
   if (*version != 2 && *version != 3) return call.reply.Error("NOPROTO unsupported protocol version");
   std::optional<std::string> name;
+  size_t user_word = 0;
   for (size_t i = 2; i < call.request.size(); ++i) {
     if (IsWord(call.request, i, "auth") && i + 2 < call.request.size()) {
-      if (!Authenticate(call, call.request[i + 1], call.request[i + 2])) return;
+      user_word = i + 1;
       i += 2;
     } else if (IsWord(call.request, i, "setname") && i + 1 < call.request.size()) {
       name = call.request[++i];
@@ -173,6 +197,7 @@ void Hello(const SessionCall& call) {
           absl::StrCat("ERR Syntax error in HELLO option '", call.request[i].substr(0, 128), "'"));
     }
   }
+  if (user_word != 0 && !Authenticate(call, call.request[user_word], call.request[user_word + 1])) return;
   if (!call.client.login.IsKnown()) {
     return call.reply.Error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> "
@@ -189,8 +214,8 @@ void Hello(const SessionCall& call) {
   call.reply.Integer(*version);
   call.reply.Bulk("id");
   call.reply.Integer(static_cast<int64_t>(call.client.id));
-  for (const absl::string_view word : {"mode", "standalone", "role", "master", "modules"})
-    call.reply.Bulk(word);
+  const char* const role = call.session.is_refused() ? "replica" : "master";
+  for (const absl::string_view word : {"mode", "standalone", "role", role, "modules"}) call.reply.Bulk(word);
   call.reply.Array(0);
 }
 
@@ -200,8 +225,9 @@ void Quit(const SessionCall& call) {
 }
 
 void Reset(const SessionCall& call) {
+  call.next_word = call.client.subscriber.RemoveSome(&call.slice.work_ns) ? 0 : 1;
+  if (call.next_word != 0) return;
   call.client.multi.Discard();
-  call.client.subscriber.Clear();
   call.hub.publisher.RemoveMonitor(call.client.id);
   call.client.version = Resp::k2;
   call.client.database = 0;
@@ -214,8 +240,9 @@ void Info(const SessionCall& call) {
   const Options& options = call.hub.options;
   const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
   Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
-  ReplyInfo(call.hub, call.request, call.client.login.Rights(),
-            call.session.is_refused() ? nullptr : &transaction, &call.reply);
+  Context context;
+  call.session.Describe(&context);
+  ReplyInfo(call.hub, call.request, context, &transaction, &call.reply);
 }
 
 void InfoInTransaction(const Call& call) {
@@ -274,7 +301,7 @@ void SetSetting(Hub* hub, const Request& request, Reply* reply) {
   if (hub->environment.subscriptions.Configure(request[3])) return reply->Ok();
   reply->Error(
       "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
-      "character. Use 'Ag$lshzxeKEtd'.");
+      "character. Use 'Ag$lshzxeKEtdn'.");
 }
 
 void Config(const SessionCall& call) {
@@ -288,48 +315,6 @@ void Config(const SessionCall& call) {
                             wanted.configuration() == call.hub.environment.subscriptions.configuration();
   if (!is_unchanged && !call.MayRun("config|set", Command::kAdministers)) return;
   SetSetting(&call.hub, call.request, &call.reply);
-}
-
-// The last four parts are empty: categories, tips, key specifications and subcommands.
-void DescribeCommand(const Command& command, Reply* reply) {
-  reply->Array(10);
-  reply->Bulk(command.name);
-  reply->Integer(command.arity);
-  const bool writes = (command.flags & Command::kWrites) != 0;
-  const bool reads =
-      (command.flags & (Command::kReads | Command::kScripts)) == Command::kReads && command.run != nullptr;
-  const bool blocks = (command.flags & Command::kBlocks) != 0;
-  reply->Set((writes || reads ? 1 : 0) + (blocks ? 1 : 0));
-  if (writes || reads) reply->Simple(writes ? "write" : "readonly");
-  if (blocks) reply->Simple("blocking");
-  for (const int index : {command.keys.first, command.keys.last, command.keys.step}) reply->Integer(index);
-  for (int part = 0; part < 4; ++part) reply->Set(0);
-}
-
-// There is no COMMAND DOCS. redis-cli then uses its own help texts.
-void DescribeCommands(const SessionCall& call) {
-  const absl::Span<const Command> commands = call.hub.environment.commands.all();
-  Subcommand subcommand(call.request);
-  if (call.request.size() == 1 || (call.request.size() == 2 && IsWord(call.request, 1, "info"))) {
-    call.reply.Array(commands.size());
-    for (const Command& command : commands) DescribeCommand(command, &call.reply);
-  } else if (subcommand.Is("count", 2)) {
-    call.reply.Integer(static_cast<int64_t>(commands.size()));
-  } else if (subcommand.Is("list", 2)) {
-    call.reply.Array(commands.size());
-    for (const Command& command : commands) call.reply.Bulk(command.name);
-  } else if (IsWord(call.request, 1, "info")) {
-    call.reply.Array(call.request.size() - 2);
-    for (size_t i = 2; i < call.request.size(); ++i) {
-      if (const Command* const command = call.hub.environment.commands.Find(call.request[i])) {
-        DescribeCommand(*command, &call.reply);
-      } else {
-        call.reply.Null();
-      }
-    }
-  } else {
-    subcommand.Reject(&call.reply);
-  }
 }
 
 }  // namespace
@@ -347,30 +332,33 @@ void SessionCall::Show(const Request& shown) const {
 
 absl::Span<const SessionCommand> SessionCommands() {
   using enum Command::Flags;
+  constexpr int kOfMulti = kLoading | kUnqueued;
+  constexpr int kOfChannels = kLoading | kPubSub | kSubscribed | kNoMulti;
+  constexpr int kOfLogin = kLoading | kAnyUser;
   static constexpr SessionCommand kCommands[] = {
-      {{"multi", 1}, OpenMulti},
-      {{"exec", 1}, Exec},
-      {{"discard", 1}, Discard},
-      {{"watch", -2, kReads, kAllKeys}, Watch},
+      {{"multi", 1, kOfMulti | kOvertakes}, OpenMulti},
+      {{"exec", 1, kOfMulti | kExecutes}, Exec},
+      {{"discard", 1, kOfMulti | kOvertakes}, Discard},
+      {{"watch", -2, kOfMulti | kOvertakes | kReads | kWatches | kNoScript, kAllKeys, WatchAtDriver}, Watch},
       // Within MULTI it only replies, because EXEC ends the watch anyway.
-      {{"unwatch", 1, 0, {}, [](const Call& call) { call.reply.Ok(); }}, Unwatch},
+      {{"unwatch", 1, kLoading | kOvertakes | kNoScript, {}, [](const Call& call) { call.reply.Ok(); }},
+       Unwatch},
       {{"wait", 3}, Wait},
-      {{"subscribe", -2, kReads}, Subscribe<Topic::kChannel>},
-      {{"psubscribe", -2, kReads}, Subscribe<Topic::kPattern>},
-      {{"unsubscribe", -1}, Unsubscribe<Topic::kChannel>},
-      {{"punsubscribe", -1}, Unsubscribe<Topic::kPattern>},
-      {{"ssubscribe", -2, kReads}, Subscribe<Topic::kShard>},
-      {{"sunsubscribe", -1}, Unsubscribe<Topic::kShard>},
-      {{"monitor", 1, kAdministers}, Monitor},
-      {{"slowlog", -2, kAdministers, {}, nullptr, "get len reset"}, ShowSlowLog},
-      {{"hello", -1, kAnyUser}, Hello},
-      {{"auth", -2, kAnyUser}, Auth},
-      {{"quit", -1, kAnyUser}, Quit},
-      {{"reset", 1, kAnyUser}, Reset},
-      {{"client", -2, 0, {}, nullptr, "getname id info kill list setinfo setname"}, ManageClients},
-      {{"info", -1, 0, {}, InfoInTransaction}, Info},
-      {{"config", -2, 0, {}, nullptr, "get set"}, Config},
-      {{"command", -1, 0, {}, nullptr, "count info list"}, DescribeCommands},
+      {{"subscribe", -2, kOfChannels | kReads}, Subscribe<Topic::kChannel>},
+      {{"psubscribe", -2, kOfChannels | kReads}, Subscribe<Topic::kPattern>},
+      {{"unsubscribe", -1, kOfChannels}, Unsubscribe<Topic::kChannel>},
+      {{"punsubscribe", -1, kOfChannels}, Unsubscribe<Topic::kPattern>},
+      {{"ssubscribe", -2, kOfChannels | kReads}, Subscribe<Topic::kShard>},
+      {{"sunsubscribe", -1, kOfChannels}, Unsubscribe<Topic::kShard>},
+      {{"monitor", 1, kLoading | kAdministers | kNoMulti}, Monitor},
+      {{"slowlog", -2, kLoading | kAdministers, {}, nullptr, "get len reset"}, ShowSlowLog},
+      {{"hello", -1, kOfLogin | kNoMulti}, Hello},
+      {{"auth", -2, kOfLogin}, Auth},
+      {{"quit", -1, kOfLogin | kUnqueued | kSubscribed}, Quit},
+      {{"reset", 1, kOfLogin | kUnqueued | kSubscribed}, Reset},
+      {{"client", -2, kLoading, {}, nullptr, "getname id info kill list setinfo setname"}, ManageClients},
+      {{"info", -1, kLoading, {}, InfoInTransaction}, Info},
+      {{"config", -2, kLoading, {}, nullptr, "get set"}, Config},
   };
   return kCommands;
 }

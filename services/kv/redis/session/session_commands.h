@@ -21,6 +21,10 @@ struct SessionCall {
   Session& session;
   Hub& hub;
   TimeSlice& slice;
+  // 0 at the first call. A command that has used up the slice sets it, and is called again with that value in
+  // a later slice. It resets the value when it has finished.
+  size_t& next_word;
+  bool is_in_exec = false;  // It fills a Job::Gap, so it must reply at once.
 
   // Whether the client has the rights in these Command::Flags. Otherwise replies with an error.
   bool MayRun(absl::string_view name, int flags) const;
@@ -29,7 +33,7 @@ struct SessionCall {
 };
 
 struct SessionCommand {
-  Command command;  // Its function, if any, runs within MULTI and scripts.
+  Command command;  // Its function, if any, runs within jobs.
   void (*run)(const SessionCall&);
 };
 

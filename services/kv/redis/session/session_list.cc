@@ -16,9 +16,14 @@ void SessionList::Remove(uint64_t id) {
   statistics_->connections = sessions_.size();
 }
 
+Session* SessionList::Find(uint64_t id) const {
+  const auto it = sessions_.find(id);
+  return it == sessions_.end() ? nullptr : it->second;
+}
+
 void SessionList::Wake(uint64_t id) {
   post_(0, [this, id] {
-    if (const auto it = sessions_.find(id); it != sessions_.end()) it->second->Wake();
+    if (Session* const session = Find(id)) session->Wake();
   });
 }
 

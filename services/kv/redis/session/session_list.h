@@ -24,6 +24,8 @@ class SessionList {
   uint64_t Add(Session* session);
   void Remove(uint64_t id);
   const std::map<uint64_t, Session*>& all() const { return sessions_; }
+  // Returns null if the session has ended.
+  Session* Find(uint64_t id) const;
   // Lets the session advance soon, if it still exists then.
   void Wake(uint64_t id);
 

@@ -18,8 +18,10 @@ void Follow(Replica* replica, const Timestamp& clock) {
 DriverOptions DriverOptionsOf(const TestNode::Settings& settings, Hub* hub) {
   DriverOptions options = settings.driver;
   options.has_redis_port = true;
-  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers, GroupChanges changes) {
-    hub->OnGroup(peers, std::move(changes));
+  options.on_key_changes = std::bind_front(&Hub::OnKeyChanges, hub);
+  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers,
+                                                         absl::Span<const KeyChange> changes) {
+    hub->OnGroup(peers, changes);
     if (after) after();
   };
   return options;
