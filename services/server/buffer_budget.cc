@@ -17,6 +17,7 @@ BufferBudget::Account::Account(BufferBudget* budget, std::function<void()> on_ev
 BufferBudget::Account::~Account() {
   absl::MutexLock lock(&budget_->mutex_);
   budget_->bytes_ -= bytes_;
+  if (is_reader_) budget_->reader_bytes_ -= bytes_;
   if (budget_->admitted_.erase(this) > 0) budget_->admitted_bytes_ -= bytes_;
 }
 
@@ -31,9 +32,17 @@ void BufferBudget::Account::Set(uint64_t bytes) {
   absl::MutexLock lock(&budget_->mutex_);
   if (bytes > bytes_) added_ms_ = now_ms - AgeMs(now_ms) * bytes_ / bytes;
   budget_->bytes_ += bytes - bytes_;
+  if (is_reader_) budget_->reader_bytes_ += bytes - bytes_;
   if (!is_evicted_) budget_->admitted_bytes_ += bytes - bytes_;
   bytes_ = bytes;
   budget_->EvictExcess(now_ms);
+}
+
+void BufferBudget::Account::SetIsReader(bool is_reader) {
+  if (is_reader == is_reader_) return;
+  absl::MutexLock lock(&budget_->mutex_);
+  is_reader_ = is_reader;
+  is_reader ? budget_->reader_bytes_ += bytes_ : budget_->reader_bytes_ -= bytes_;
 }
 
 void BufferBudget::Account::Readmit() {
@@ -48,10 +57,12 @@ void BufferBudget::Account::Readmit() {
 void BufferBudget::EvictExcess(double now_ms) {
   constexpr uint64_t kStrangerBytesMax = 1024;
   while (admitted_bytes_ > bytes_max_) {
-    const auto rank = [now_ms, average = admitted_bytes_ / admitted_.size()](const Account* account) {
+    uint64_t reader_bytes = 0;
+    for (const Account* const account : admitted_) reader_bytes += account->is_reader_ ? account->bytes_ : 0;
+    const auto rank = [&, average = admitted_bytes_ / admitted_.size()](const Account* account) {
       return std::tuple(account->is_stranger_ && account->bytes_ > kStrangerBytesMax,
-                        account->bytes_ >= average / 2, account->is_behind_.load(),
-                        account->bytes_ * account->AgeMs(now_ms));
+                        account->is_reader_ && reader_bytes > bytes_max_ / 2, account->bytes_ >= average / 2,
+                        account->is_behind_.load(), account->bytes_ * account->AgeMs(now_ms));
     };
     Account* const victim =
         *std::max_element(admitted_.begin(), admitted_.end(),

@@ -7,8 +7,9 @@
 //
 // The order of eviction protects honest clients, whose buffers are small or short-lived:
 //   1. strangers with more than a kilobyte,
-//   2. accounts with at least half of the average size, and of those first the subscribers that are behind,
-//   3. within each group, the largest product of the bytes and their age.
+//   2. readers, while they together have more than half of the limit,
+//   3. accounts with at least half of the average size, and of those first the subscribers that are behind,
+//   4. within each group, the largest product of the bytes and their age.
 //
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_SERVER_BUFFER_BUDGET_H_
@@ -44,6 +45,8 @@ class BufferBudget {
     void Set(uint64_t bytes);
     // A stranger is a client that has not authenticated.
     void set_is_stranger(bool is_stranger) { is_stranger_.store(is_stranger, std::memory_order_relaxed); }
+    // A reader is a client that has authenticated, and may not write.
+    void SetIsReader(bool is_reader);
     // For a subscriber whose messages pile up. They do so too fast for their age to show it.
     void set_is_behind(bool is_behind) { is_behind_.store(is_behind, std::memory_order_relaxed); }
     bool IsEvicted() const { return is_evicted_; }
@@ -61,6 +64,7 @@ class BufferBudget {
     std::atomic<bool> is_behind_{false};
     // Written under the budget's mutex.
     uint64_t bytes_ = 0;
+    bool is_reader_ = false;
     double added_ms_ = 0;  // The average time at which the bytes were added.
     std::atomic<bool> is_evicted_{false};
   };
@@ -71,6 +75,7 @@ class BufferBudget {
   uint64_t bytes_max() const { return bytes_max_; }
   // Of all accounts, the evicted ones included.
   uint64_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
+  uint64_t reader_bytes() const { return reader_bytes_.load(std::memory_order_relaxed); }
   // If false, room returns as soon as the owners of evicted accounts have freed their memory.
   bool HasRoom() const { return bytes() <= bytes_max_ + bytes_max_ / 4; }
   // Names the limit, for errors and the log.
@@ -83,6 +88,7 @@ class BufferBudget {
   const std::function<uint64_t()> now_ms_;
   absl::Mutex mutex_;
   std::atomic<uint64_t> bytes_{0};                                  // Written under the mutex.
+  std::atomic<uint64_t> reader_bytes_{0};                           // Likewise.
   absl::flat_hash_set<Account*> admitted_ ABSL_GUARDED_BY(mutex_);  // The accounts that are not evicted.
   uint64_t admitted_bytes_ ABSL_GUARDED_BY(mutex_) = 0;             // At most bytes_max_.
 };

@@ -42,6 +42,17 @@ TEST_F(BufferBudgetTest, EvictsOldBytesBeforeALargerNewReplyButKeepsSmallAccount
   EXPECT_EQ(evicted_, "o");
 }
 
+TEST_F(BufferBudgetTest, EvictsReadersWhileTheyHaveMoreThanHalf) {
+  Of('w').Set(45'000);
+  for (const char reader : {'1', '2', '3'}) {
+    Of(reader).SetIsReader(true);
+    Of(reader).Set(20'000 + reader);
+  }
+  EXPECT_EQ(evicted_, "3");
+  Of('w').Set(70'000);
+  EXPECT_EQ(evicted_, "3w");
+}
+
 TEST_F(BufferBudgetTest, EvictsStrangersFirst) {
   Of('a').Set(99'000);
   Of('s').set_is_stranger(true);

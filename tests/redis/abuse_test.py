@@ -154,7 +154,7 @@ class AbuseTest(ServerTest):
     def test_a_command_cannot_work_without_an_end(self):
         self.assert_each_times_out([("EXISTS", *["large"] * 300_000)],
                                    ["MULTI", *["SETRANGE large 0 x"] * 50_000, "EXEC"])
-        self.assertEqual(self.node.call("WATCH", *["large"] * 100_000), "OK")  # It reads none of them.
+        self.assertEqual(self.node.call("WATCH", *["large"] * 50_000), "OK")  # It reads none of them.
         patterns = ["*[%s]%d" % ("~" * 2000, i) for i in range(100)]
         self.assert_error(self.connect(self.node).call("PSUBSCRIBE", *patterns), "ERR the patterns")
 

@@ -276,13 +276,15 @@ class ComparisonTest(ServerTest):
         for name, arity, flags, *keys in (row[:6] for row in node.call("COMMAND")):
             theirs = redis.call("COMMAND", "INFO", name)[0]
             subcommands = theirs[9] if name != b"command" else []
-            # A node gives a command the flags that all of its subcommands share.
+            # Redis has flags only for the subcommands.
             shown = [row for row in subcommands if not row[0].endswith(b"|help")]
             with self.subTest(name):
                 if subcommands:
                     self.assertEqual("loading" in flags, all("loading" in row[2] for row in shown))
                     continue
-                self.assertEqual([arity, *keys], [theirs[1], *theirs[3:6]])
+                # ZRANK has the option of Redis 7.2. Only a Redis Cluster treats sharded channels as keys.
+                if name not in (b"zrank", b"zrevrank") and "pubsub" not in flags:
+                    self.assertEqual([arity, *keys], [theirs[1], *theirs[3:6]])
                 self.assertEqual(set(flags) & known ^ set(theirs[2]) & known, differences.get(name.decode(), set()))
 
     def test_time_has_new_microseconds_at_each_call(self):

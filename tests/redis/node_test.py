@@ -397,6 +397,33 @@ class AccessTest(ServerTest):
         self.assertEqual(client.call("AUTH", self.token(user)), "OK")
         return client
 
+    def test_a_blocked_reader_gets_an_entry_that_the_next_command_removes(self):
+        node = self.start_protected()
+        writer = self.log_in(node, "app")
+
+        # A reader whose turn has not come yet can miss the entry. That happens only after a slow step.
+        def gets_entry():
+            reader = self.log_in(node, "reader")
+            reader.send(encode("XREAD", "BLOCK", 2000, "STREAMS", "news", "$"))
+            wait_for("the reader to wait", lambda: b"blocked_clients:1" in writer.call("INFO", "clients"))
+            writer.pipeline("XADD news 1-1 f v", "DEL news")
+            return reader.read() == [[b"news", [[b"1-1", [b"f", b"v"]]]]]
+
+        wait_for("the reader to get the entry", gets_entry)
+
+    def test_a_cheap_reader_passes_costly_ones(self):
+        node = self.start_protected()
+        cheap, *costly = (self.log_in(node, "reader") for _ in range(7))
+        endless = ("EVAL", "while true do end", 0)
+        for client in costly:
+            self.assert_error(client.call(*endless), "ERR the command of a read-only user")
+        for client in costly:
+            client.send(encode(*endless))
+        wait_for("the scripts to wait", lambda: b"cmdstat_eval:calls=12," in cheap.call("INFO", "commandstats"))
+        self.assertEqual(cheap.call("WATCH", "k"), "OK")
+        failures = int(re.search(rb"cmdstat_eval:.*failed_calls=(\d+)", cheap.call("INFO", "commandstats"))[1])
+        self.assertLess(failures, 12)
+
     def tls_context(self, certificate=None):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(self.tls / "ca.crt")

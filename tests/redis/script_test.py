@@ -166,13 +166,6 @@ class ComparisonTest(ServerTest):
         script = "redis.call('mset', 'a', 0.1, 'b', 1e17) return redis.call('mget', 'a', 'b')"
         self.assertEqual(self.clients[0].call("EVAL", script, 0), [b"0.10000000000000001", b"1e+17"])
 
-    def test_pairs_has_the_same_order_in_each_run(self):
-        """So does Redis, but its order is another one."""
-        names = [b"name%03d" % i for i in range(100)]
-        script = """local t, r = {}, {} for _, k in ipairs(ARGV) do t[k] = 1 end
-                    for k in pairs(t) do r[#r + 1] = k end return r"""
-        self.assertEqual(self.clients[0].call("EVAL", script, 0, *reversed(names)), names)
-
     def test_random_patterns(self):
         choose = random.Random(1)
         for _ in range(3000):

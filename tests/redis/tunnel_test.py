@@ -142,10 +142,11 @@ class TunnelTest(ClusterTest):
     def test_a_stopping_replica_delivers_the_outstanding_replies(self):
         primary, replica = self.start_cluster("AB")
         client = self.connect(replica)
-        client.send(encode("WAIT", 5, 0))
-        wait_for("the client to wait", lambda: b"blocked_clients:1" in primary.call("INFO", "clients"))
+        client.send(encode("EVAL", "while true do end", 0))
+        wait_for("the script to run", lambda: b"cmdstat_eval:" in primary.call("INFO", "commandstats"))
         replica.stop()
-        self.assertEqual([type(reply) for reply in client.read_until_closed()], [int])
+        [reply] = client.read_until_closed()
+        self.assert_error(reply, "LOADING the command was aborted")
 
     def test_tunnels_leave_descriptors_to_the_store(self):
         primary, replica = self.start_cluster("AB")

@@ -452,11 +452,14 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   for (; !inputs->empty() && replica_->written_bytes() <= full_at_bytes; inputs->remove_prefix(1)) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
+    ApplyReadOnly();
   }
   while (!deferred_.empty() && !MustDefer() && !DoesLongWriteWait() &&
-         replica_->written_bytes() <= full_at_bytes)
+         replica_->written_bytes() <= full_at_bytes) {
     ApplyWrite(TakeDeferred());
-  while (!read_only_.empty() && read_only_share_.WaitMs() == 0) ApplyReadOnly();
+    ApplyReadOnly();
+  }
+  ApplyReadOnly();
   undoable_writes_ = 0;
   ReserveCounters();
   RunQueries();
@@ -494,7 +497,7 @@ void Driver::Prefetch(absl::Span<const Input> inputs) {
   keys.reserve(inputs.size());
   for (const Input& input : inputs) {
     const auto* write = std::get_if<QueuedWrite>(&input);
-    if (write == nullptr || write->is_read_only) continue;
+    if (write == nullptr || write->read_only_rank) continue;
     if (write->proposal.operations.size() == 1) keys.push_back(write->proposal.operations[0].key);
     if (!write->key.empty()) keys.push_back(write->key);
   }
@@ -526,7 +529,7 @@ void Driver::Apply(Input&& input) {
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
-  if (write.is_read_only) return read_only_.push_back(std::move(write));
+  if (write.read_only_rank) return ProposeFirst(std::move(write));
   const bool waits = write.proposal.is_undoable ? !deferred_.empty() || write.is_long || MustDefer()
                                                 : deferred_writes_ > 0 || replica_->IsCongested();
   if (!waits) return ApplyWrite(std::move(write));
@@ -538,7 +541,9 @@ void Driver::Apply(Input&& input) {
 }
 
 void Driver::ProposeFirst(QueuedWrite write) {
-  write.is_read_only ? read_only_.push_back(std::move(write)) : deferred_.push_front(std::move(write));
+  if (!write.read_only_rank) return deferred_.push_front(std::move(write));
+  const TimeShare::Rank rank = *write.read_only_rank;
+  read_only_.emplace(rank, std::move(write));
 }
 
 Driver::QueuedWrite Driver::TakeDeferred() {
@@ -560,12 +565,13 @@ void Driver::ApplyWrite(QueuedWrite&& write) {
   AnnounceKeyChanges();
 }
 
+// Runs after each write, so that a blocked reader sees an entry that the next write removes.
 void Driver::ApplyReadOnly() {
-  const TimeShare::Clock::time_point began = TimeShare::Clock::now();
-  QueuedWrite write = std::move(read_only_.front());
-  read_only_.pop_front();
-  ApplyWrite(std::move(write));
-  read_only_share_.Spend(began);
+  while (!read_only_.empty() && read_only_share_.WaitMs() == 0) {
+    const TimeShare::Clock::time_point began = TimeShare::Clock::now();
+    ApplyWrite(std::move(read_only_.extract(read_only_.begin()).mapped()));
+    read_only_share_.Spend(began);
+  }
 }
 
 void Driver::AnnounceKeyChanges() {
@@ -772,7 +778,7 @@ void Driver::FailWaiters(const absl::Status& why) {
   for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
   while (!deferred_.empty()) TakeDeferred().waiter->Done(why);
-  for (const QueuedWrite& write : std::exchange(read_only_, {})) write.waiter->Done(why);
+  for (const auto& [rank, write] : std::exchange(read_only_, {})) write.waiter->Done(why);
 }
 
 // | less than                          | the node stores only                              |

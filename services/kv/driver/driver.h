@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -138,8 +139,8 @@ class Driver {
     absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     bool is_long = false;  // It runs only once it would not hold up earlier writes, or after a second.
-    // Its user may not write. Such transactions keep their order only among themselves, and have a TimeShare.
-    bool is_read_only = false;
+    // Set if its user may not write. Such transactions have a TimeShare, and run in the order of their ranks.
+    std::optional<TimeShare::Rank> read_only_rank = std::nullopt;
   };
 
   // All must outlive the driver.
@@ -163,9 +164,9 @@ class Driver {
   absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter);
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.
   absl::Status OfferAll(absl::Span<QueuedWrite> writes);
-  // Runs the write ahead of all undoable ones that have not run yet, unless it is read-only; if possible, in
-  // the present group. Has no limit. Driver's thread only: from a task, Proposal::transact, or the callbacks
-  // of DriverOptions. REQUIRES: the write is undoable.
+  // Runs the write ahead of all undoable ones that have not run yet, unless it has to wait for its share; if
+  // possible, in the present group. Has no limit. Driver's thread only: from a task, Proposal::transact, or
+  // the callbacks of DriverOptions. REQUIRES: the write is undoable.
   void ProposeFirst(QueuedWrite write);
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.
@@ -331,7 +332,7 @@ class Driver {
   std::deque<QueuedWrite> deferred_;
   std::atomic<size_t> deferred_writes_{0};
   std::atomic<uint64_t> deferred_bytes_{0};
-  std::deque<QueuedWrite> read_only_;  // Bounded in the same way as the undoable ones.
+  std::multimap<TimeShare::Rank, QueuedWrite> read_only_;  // Bounded in the same way as the undoable ones.
   TimeShare read_only_share_;
   size_t announced_key_changes_ = 0;                     // Of the present group.
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.

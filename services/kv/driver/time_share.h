@@ -15,6 +15,13 @@ class TimeShare {
  public:
   using Clock = std::chrono::steady_clock;
 
+  // Orders the work that waits, the lowest one first. A client that has had no step yet has the default.
+  using Rank = Clock::time_point;
+
+  // Returns the rank of a client whose latest step has just ended. Each millisecond of that step puts it back
+  // by a second, so cheap clients pass costly ones. Ranks are times, so no client waits for ever.
+  static Rank RankAfter(Clock::duration step) { return Clock::now() + 1000 * step; }
+
   // Returns how long the next work has to wait; 0 if it may begin.
   uint64_t WaitMs(Clock::time_point now = Clock::now()) const {
     return std::chrono::ceil<std::chrono::milliseconds>(std::max(repaid_ - kCredit, now) - now).count();

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "services/kv/redis/net/port.h"
 #include "services/kv/redis/session/dispatch.h"
 #include "services/server/listener.h"
@@ -23,7 +22,7 @@ std::string CommandNames() {
   std::string lines;
   for (const Command& command : table.all()) {
     absl::StrAppend(&lines, command.name, "\n");
-    for (const absl::string_view subcommand : absl::StrSplit(command.subcommands, ' ', absl::SkipEmpty()))
+    for (const auto& [subcommand, arity] : command.Subcommands())
       absl::StrAppend(&lines, command.name, "|", subcommand, "\n");
   }
   return lines;

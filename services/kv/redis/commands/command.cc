@@ -10,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "services/common/host.h"
 #include "services/common/text.h"
 
@@ -53,6 +54,15 @@ bool Command::Accepts(const Request& request) const {
   return arity >= 0 ? words == arity : words >= -arity;
 }
 
+std::vector<std::pair<absl::string_view, int>> Command::Subcommands() const {
+  std::vector<std::pair<absl::string_view, int>> all;
+  for (const absl::string_view entry : absl::StrSplit(subcommands, ' ', absl::SkipEmpty())) {
+    const size_t colon = entry.find(':');
+    all.emplace_back(entry.substr(0, colon), static_cast<int>(ParseInteger(entry.substr(colon + 1)).value()));
+  }
+  return all;
+}
+
 bool HasOption(const Request& request, size_t first, absl::string_view word) {
   return std::any_of(request.begin() + std::min(first, request.size()), request.end(),
                      [&](const std::string& each) { return absl::EqualsIgnoreCase(each, word); });
@@ -93,11 +103,10 @@ bool Subcommand::Is(absl::string_view name, int arity) {
   return !has_wrong_arity_;
 }
 
-void Subcommand::Reject(Reply* reply) const {
-  if (has_wrong_arity_)
-    return reply->Error(WrongArity(absl::AsciiStrToLower(absl::StrCat(request_[0], "|", request_[1]))));
-  reply->Error(absl::StrCat("ERR unknown subcommand '", request_[1].substr(0, 128),
-                            "' (not supported by Lamppost; docs/redis.md lists the supported commands)"));
+std::string Subcommand::Error() const {
+  if (has_wrong_arity_) return WrongArity(absl::AsciiStrToLower(absl::StrCat(request_[0], "|", request_[1])));
+  return absl::StrCat("ERR unknown subcommand '", request_[1].substr(0, 128),
+                      "' (not supported by Lamppost; docs/redis.md lists the supported commands)");
 }
 
 std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm form, int64_t least) {

@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/string_view.h"
@@ -163,13 +164,15 @@ struct Command {
   int flags = 0;
   Keys keys = {};
   void (*run)(const Call&) = nullptr;                     // Null if the command needs its connection.
-  absl::string_view subcommands = {};                     // In lower case, with spaces between.
+  absl::string_view subcommands = {};                     // Their names and arities, such as "get:-3 set:-4".
   int (*flags_for)(int flags, const Request&) = nullptr;  // Set if they depend on the arguments.
   // CommandTable sets these two.
   size_t index = 0;
   CommandStatistics* statistics = nullptr;
 
   bool Accepts(const Request& request) const;
+  // Returns the name and the arity of each subcommand.
+  std::vector<std::pair<absl::string_view, int>> Subcommands() const;
   // Returns `flags`, adjusted to the options and the subcommand.
   int FlagsFor(const Request& request) const {
     return flags_for == nullptr ? flags : flags_for(flags, request);
@@ -214,8 +217,9 @@ class Subcommand {
 
   // arity: as in Command.
   bool Is(absl::string_view name, int arity);
-  // Replies with the error for a request that is none of those.
-  void Reject(Reply* reply) const;
+  // The error for a request that is none of those.
+  std::string Error() const;
+  void Reject(Reply* reply) const { reply->Error(Error()); }
 
  private:
   const Request& request_;

@@ -361,7 +361,7 @@ absl::Span<const Command> KeyCommands() {
       {"copy", -3, kReads | kWrites | kAdds, kTwoKeys, Copy},
       {"sort", -2, kReads | kScans | kAdds | kMovableKeys, kOneKey, Sort, {}, SortFlags},
       {"sort_ro", -2, kReads | kScans | kMovableKeys, kOneKey, Sort},
-      {"memory", -2, kReads, {}, Memory, "usage"},
+      {"memory", -2, kReads, {}, Memory, "usage:-3"},
       {"randomkey", 1, kReads | kScans, {}, RandomKey},
       {"expire", -3, kWrites, kOneKey, Expire<kInSeconds>},
       {"pexpire", -3, kWrites, kOneKey, Expire<kInMs>},

@@ -68,7 +68,7 @@ absl::Span<const Command> PubSubCommands() {
        kReads | kPubSub | kLoading,
        {},
        PubSub,
-       "channels numpat numsub shardchannels shardnumsub"},
+       "channels:-2 numpat:2 numsub:-2 shardchannels:-2 shardnumsub:-2"},
   };
   return kCommands;
 }

@@ -173,7 +173,7 @@ absl::Span<const Command> ScriptCommands() {
       {"evalsha", -3, kFlags | Command::kMovableKeys, {}, Eval<true, false>},
       {"eval_ro", -3, kFlags | Command::kMovableKeys, {}, Eval<false, true>},
       {"evalsha_ro", -3, kFlags | Command::kMovableKeys, {}, Eval<true, true>},
-      {"script", -2, kFlags, {}, ManageScripts, "exists flush kill load", ScriptFlags},
+      {"script", -2, kFlags, {}, ManageScripts, "exists:-3 flush:-2 kill:2 load:3", ScriptFlags},
   };
   return kCommands;
 }

@@ -109,7 +109,7 @@ absl::Span<const Command> ServerCommands() {
       {"echo", 2, kLoading, {}, [](const Call& call) { call.reply.Bulk(call.request[1]); }},
       {"role", 1, kLoading, {}, Role},
       {"time", 1, kLoading, {}, Time},
-      {"command", -1, kLoading, {}, DescribeCommands, "count info list"},
+      {"command", -1, kLoading, {}, DescribeCommands, "count:2 info:-2 list:-2"},
   };
   return kCommands;
 }

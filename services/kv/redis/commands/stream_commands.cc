@@ -408,7 +408,7 @@ absl::Span<const Command> StreamCommands() {
       {"xrange", -4, kReads, kOneKey, XRange<Direction::kForward>},
       {"xrevrange", -4, kReads, kOneKey, XRange<Direction::kBackward>},
       {"xread", -4, kReads | kBlocks | kMovableKeys, {}, XRead},
-      {"xinfo", -2, kReads, {2, 2, 1}, XInfo, "stream"},
+      {"xinfo", -2, kReads, {2, 2, 1}, XInfo, "stream:-3"},
   };
   return kCommands;
 }

@@ -192,8 +192,8 @@ void Interpreter::Open() {
   lua_call(state_, 0, 0);
   lua_newtable(state_);
   for (const char* name :
-       {"_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "rawequal", "rawget",
-        "rawset", "select", "setmetatable", "tonumber", "tostring", "type"}) {
+       {"_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "pairs", "rawequal",
+        "rawget", "rawset", "select", "setmetatable", "tonumber", "tostring", "type"}) {
     lua_getglobal(state_, name);
     lua_setfield(state_, -2, name);
   }

@@ -1,5 +1,5 @@
 // Replaces the functions of Lua's own libraries that could escape a limit, overflow (CVE-2025-46817), or keep
-// state for the next script, and those whose result changes from run to run.
+// state for the next script.
 
 #include <algorithm>
 #include <climits>
@@ -60,36 +60,6 @@ int UnpackList(lua_State* state) {
     return luaL_error(state, "too many results to unpack");
   for (int64_t i = first; i <= last; ++i) lua_rawgeti(state, 1, static_cast<int>(i));
   return static_cast<int>(last - first + 1);
-}
-
-// The upvalues are the table, a list of its keys, and the number of keys that the loop has passed. Skips the
-// entries that the loop has removed.
-int NextPair(lua_State* state) {
-  for (int i = static_cast<int>(lua_tointeger(state, lua_upvalueindex(3))) + 1;; ++i) {
-    lua_settop(state, 0);
-    lua_rawgeti(state, lua_upvalueindex(2), i);
-    if (lua_isnil(state, 1)) return 1;
-    lua_pushvalue(state, 1);
-    lua_rawget(state, lua_upvalueindex(1));
-    if (lua_isnil(state, 2)) continue;
-    lua_pushinteger(state, i);
-    lua_replace(state, lua_upvalueindex(3));
-    return 2;
-  }
-}
-
-// As in Redis, a script that builds a name or a checksum from a table gets the same result in each run.
-int SortedPairs(lua_State* state) {
-  luaL_checktype(state, 1, LUA_TTABLE);
-  lua_settop(state, 1);
-  lua_newtable(state);
-  lua_pushvalue(state, 1);
-  SortedEntries entries(state);
-  for (int i = 1; entries.PushNext(); ++i, lua_pop(state, 1)) lua_rawseti(state, 2, i);
-  lua_settop(state, 2);
-  lua_pushinteger(state, 0);
-  lua_pushcclosure(state, NextPair, 3);
-  return 1;
 }
 
 // Ignores the options that configure the collector.
@@ -182,7 +152,6 @@ int SortList(lua_State* state) {
 void OpenBase(lua_State* state) {
   static constexpr luaL_Reg kFunctions[] = {{"collectgarbage", CollectGarbage},
                                             {"loadstring", LoadString},
-                                            {"pairs", SortedPairs},
                                             {"pcall", ProtectedCall},
                                             {"unpack", UnpackList},
                                             {"xpcall", ProtectedCallWithHandler},

@@ -6,7 +6,7 @@ namespace lamppost::kv::redis {
 
 uint64_t Backpressure::BytesFor(bool may_write) const {
   const uint64_t bytes = budget_.bytes();
-  return bytes - (may_write ? std::min<uint64_t>(bytes, reader_bytes_) : 0);
+  return bytes - (may_write ? std::min(bytes, budget_.reader_bytes()) : 0);
 }
 
 bool Backpressure::Admit(uint64_t session, Demand demand, bool may_write) {

@@ -18,7 +18,6 @@
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BACKPRESSURE_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_BACKPRESSURE_H_
 
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -51,8 +50,6 @@ class Backpressure {
   bool Admit(uint64_t session, Demand demand, bool may_write = true);
   // Whether the budget is not overfull for such a user. Thread-safe.
   bool HasRoom(bool may_write) const { return BytesFor(may_write) <= budget_.bytes_max() / 4 * 5; }
-  // The part of the budget that users who may not write occupy. Thread-safe.
-  std::atomic<size_t>* reader_bytes() { return &reader_bytes_; }
   // Ends the session's turn and its wait, if any. A little demand does that, too.
   void Leave(uint64_t session);
 
@@ -66,7 +63,6 @@ class Backpressure {
 
   const BufferBudget& budget_;
   const std::function<uint64_t()> now_ms_;
-  std::atomic<size_t> reader_bytes_{0};
   std::optional<Shortage> shortage_;
   std::map<uint64_t, uint64_t> waiting_since_ms_;  // By session.
 };

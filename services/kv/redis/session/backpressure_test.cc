@@ -63,7 +63,7 @@ TEST_F(BackpressureTest, AllSessionsWaitUntilClosedOnesHaveFreedTheirMemory) {
 
 TEST_F(BackpressureTest, TheMemoryOfReadersStopsOnlyReaders) {
   used_.Set(126);
-  *backpressure_.reader_bytes() = 100;
+  used_.SetIsReader(true);
   EXPECT_EQ(Admitted().size(), 3);
   EXPECT_FALSE(backpressure_.Admit(4, kLittle, /*may_write=*/false));
 }

@@ -45,7 +45,7 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
                         [](const Entry& entry) { return entry.job.NeedsDriver(); });
   if (!writes_) return executor_->RunInPool(entries_.front().is_long, [this] { RunReads(); });
   // The user may have changed its roles between two jobs, but all of them must wait in the same queue.
-  const bool is_read_only = entries_.front().job.IsReadOnlyUser();
+  const auto rank = entries_.front().job.IsReadOnlyUser() ? std::make_optional(rank_) : std::nullopt;
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
@@ -53,8 +53,8 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
     proposal.transact = [this, &entry](Transaction* transaction) {
       return entry.Transact(transaction, executor_->NewTurn());
     };
-    executor_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, started_,
-                        entry.is_long, is_read_only});
+    executor_->Propose(
+        {std::move(proposal), entry.job.bytes, &entry, entry.first_key, started_, entry.is_long, rank});
   }
 }
 
@@ -124,6 +124,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   const std::string continue_at = job.continue_at;
   std::optional<Executor::Result> operations =
       executor->Run(place, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_, check_wanted);
+  batch_->duration_ns_ += std::exchange(job.context.duration_ns, 0);
   if (!operations) {
     is_long = batch_->is_paused_ = true;
     writer_.Clear();
@@ -134,7 +135,6 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   }
   const size_t memory_bytes = reply.size() - earlier_bytes + transaction->memory_bytes();
   batch_->memory_bytes_ += memory_bytes;
-  batch_->duration_ns_ += std::exchange(job.context.duration_ns, 0);
   executor->finished_bytes(place) += memory_bytes;
   is_finished = job.continue_at.empty() && job.pause == nullptr;
   job.context.errors = writer_.errors();
@@ -163,6 +163,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
+  if (writes_) rank_ = TimeShare::RankAfter(std::chrono::nanoseconds(duration_ns_));
   executor_->finished_bytes(place()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
 }

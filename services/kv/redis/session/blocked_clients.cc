@@ -25,7 +25,9 @@ class BlockedClients::Attempt final : public WriteWaiter {
 
   absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction) {
     const bool was_over = command_->is_over_;
+    const TimeShare::Clock::time_point began = TimeShare::Clock::now();
     absl::StatusOr<std::vector<Operation>> operations = clients_.Run(command_, transaction);
+    command_->rank_ = TimeShare::RankAfter(TimeShare::Clock::now() - began);
     ends_command_ = !was_over && command_->is_over_;
     if (std::exchange(is_retry_, false)) clients_.is_retrying_ = false;
     return operations;
@@ -57,11 +59,12 @@ class BlockedClients::Attempt final : public WriteWaiter {
 
 Driver::QueuedWrite BlockedClients::WriteOf(std::shared_ptr<BlockedCommand> command, bool is_retry) {
   const size_t bytes = command->job_.bytes;
+  const auto rank = may_write_ ? std::nullopt : std::make_optional(command->rank_);
   auto* const attempt = new Attempt(this, std::move(command), is_retry);
   Proposal proposal;
   proposal.is_undoable = true;
   proposal.transact = [attempt](Transaction* transaction) { return attempt->Transact(transaction); };
-  return {.proposal = std::move(proposal), .bytes = bytes, .waiter = attempt, .is_read_only = !may_write_};
+  return {.proposal = std::move(proposal), .bytes = bytes, .waiter = attempt, .read_only_rank = rank};
 }
 
 void BlockedClients::Begin(std::shared_ptr<BlockedCommand> command) {

@@ -1,5 +1,6 @@
 #include "services/kv/redis/session/dispatch.h"
 
+#include <algorithm>
 #include <chrono>
 #include <optional>
 #include <string>
@@ -39,6 +40,11 @@ std::string UnknownCommand(const Request& request) {
 // Returns the error with which a command is rejected before it runs or is queued.
 std::optional<std::string> Rejection(const Command& command, const Request& request, const Client& client) {
   if (!command.Accepts(request)) return WrongArity(command.name);
+  if (!command.subcommands.empty() && request.size() > 1) {
+    Subcommand subcommand(request);
+    const auto is_named = [&](const auto& each) { return subcommand.Is(each.first, each.second); };
+    if (std::ranges::none_of(command.Subcommands(), is_named)) return subcommand.Error();
+  }
   if (auto missing = client.login.MissingRight(command.name, command.FlagsFor(request))) return missing;
   if (client.OnlyListens() && !command.Has(Command::kSubscribed)) {
     return absl::StrCat(

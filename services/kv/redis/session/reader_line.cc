@@ -2,7 +2,7 @@
 
 namespace lamppost::kv::redis {
 
-void ReaderLine::Join(Rank rank, uint64_t session, std::function<void()> wake) {
+void ReaderLine::Join(TimeShare::Rank rank, uint64_t session, std::function<void()> wake) {
   if (waiting_.empty()) {
     post_(share_.WaitMs(), [this] {
       for (const auto& [position, wake] : std::exchange(waiting_, {})) wake();
@@ -11,12 +11,9 @@ void ReaderLine::Join(Rank rank, uint64_t session, std::function<void()> wake) {
   waiting_.try_emplace({rank, session}, std::move(wake));
 }
 
-// Each millisecond of a slice puts its session back by a second. Ranks are times, so no session waits for
-// ever.
-ReaderLine::Rank ReaderLine::Spend(TimeShare::Clock::time_point began) {
-  const TimeShare::Clock::time_point now = TimeShare::Clock::now();
-  share_.Spend(began, now);
-  return now + 1000 * (now - began);
+TimeShare::Rank ReaderLine::Spend(TimeShare::Clock::time_point began) {
+  share_.Spend(began);
+  return TimeShare::RankAfter(TimeShare::Clock::now() - began);
 }
 
 }  // namespace lamppost::kv::redis

@@ -19,22 +19,19 @@ namespace lamppost::kv::redis {
 
 class ReaderLine {
  public:
-  // The position of a session in the line. The lowest one is first, and a new session has the default.
-  using Rank = TimeShare::Clock::time_point;
-
   explicit ReaderLine(Poster post) : post_(std::move(post)) {}
 
   // Whether a session may run commands now.
   bool IsOpen() const { return share_.WaitMs() == 0; }
   // Calls `wake` once the line may be open. A session is in the line at most once.
-  void Join(Rank rank, uint64_t session, std::function<void()> wake);
+  void Join(TimeShare::Rank rank, uint64_t session, std::function<void()> wake);
   // Counts a slice that ends now, and returns the new rank of its session.
-  Rank Spend(TimeShare::Clock::time_point began);
+  TimeShare::Rank Spend(TimeShare::Clock::time_point began);
 
  private:
   const Poster post_;
   TimeShare share_;
-  std::map<std::pair<Rank, uint64_t>, std::function<void()>> waiting_;
+  std::map<std::pair<TimeShare::Rank, uint64_t>, std::function<void()>> waiting_;
 };
 
 }  // namespace lamppost::kv::redis

@@ -31,7 +31,6 @@ Session::Session(Hub* hub, Transport* transport, SocketInfo socket, std::string 
       output_(&hub->route(), route_version),
       account_(hub->options.budget.get(), [hub, id = id_] { hub->sessions.Wake(id); }),
       buffer_bytes_(&hub->statistics.buffer_bytes),
-      reader_bytes_(hub->backpressure.reader_bytes()),
       blocked_(&hub->statistics.blocked) {}
 
 void Session::Refuse() {
@@ -432,11 +431,11 @@ void Session::CountBytes() {
   if (Is<ForBatch>()) bytes += batch_.expected_reply_bytes();
   if (Is<ForElements>()) bytes += std::get<ForElements>(state_).command->bytes();
   account_.set_is_stranger(!client_.login.IsKnown());
+  account_.SetIsReader(client_.login.IsKnown() && !client_.login.MayWrite());
   account_.set_is_behind(output_.unsent_bytes() > Backpressure::kSmallBytesMax &&
                          (!client_.subscriber.empty() || hub_->publisher.IsMonitor(id_)));
   account_.Set(bytes);
   buffer_bytes_.Set(bytes);
-  reader_bytes_.Set(client_.login.IsKnown() && !client_.login.MayWrite() ? bytes : 0);
   blocked_.Set(IsBlocked() ? 1 : 0);
 }
 

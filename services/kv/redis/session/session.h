@@ -170,13 +170,12 @@ class Session {
   State state_;
   Phase phase_ = Phase::kOpen;
   bool is_refused_ = false;
-  ReaderLine::Rank rank_;
+  TimeShare::Rank rank_;       // In the ReaderLine.
   std::string last_error_;     // In kFailing, until the earlier replies are in the output.
   bool is_throttled_ = false;  // By Backpressure. The session neither reads nor starts commands.
 
   BufferBudget::Account account_;
   GaugeShare buffer_bytes_;
-  GaugeShare reader_bytes_;
   GaugeShare blocked_;
 };
 

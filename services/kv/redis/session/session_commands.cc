@@ -351,14 +351,15 @@ absl::Span<const SessionCommand> SessionCommands() {
       {{"ssubscribe", -2, kOfChannels | kReads}, Subscribe<Topic::kShard>},
       {{"sunsubscribe", -1, kOfChannels}, Unsubscribe<Topic::kShard>},
       {{"monitor", 1, kLoading | kAdministers | kNoMulti}, Monitor},
-      {{"slowlog", -2, kLoading | kAdministers, {}, nullptr, "get len reset"}, ShowSlowLog},
+      {{"slowlog", -2, kLoading | kAdministers, {}, nullptr, "get:-2 len:2 reset:2"}, ShowSlowLog},
       {{"hello", -1, kOfLogin | kNoMulti}, Hello},
       {{"auth", -2, kOfLogin}, Auth},
       {{"quit", -1, kOfLogin | kUnqueued | kSubscribed}, Quit},
       {{"reset", 1, kOfLogin | kUnqueued | kSubscribed}, Reset},
-      {{"client", -2, kLoading, {}, nullptr, "getname id info kill list setinfo setname"}, ManageClients},
+      {{"client", -2, kLoading, {}, nullptr, "getname:2 id:2 info:2 kill:-3 list:-2 setinfo:4 setname:3"},
+       ManageClients},
       {{"info", -1, kLoading, {}, InfoInTransaction}, Info},
-      {{"config", -2, kLoading, {}, nullptr, "get set"}, Config},
+      {{"config", -2, kLoading, {}, nullptr, "get:-3 set:-4"}, Config},
   };
   return kCommands;
 }

@@ -206,6 +206,13 @@ TEST_P(SessionTest, ATransactionMayHaveCommandsOfTheSession) {
   EXPECT_TRUE(absl::EndsWith(Replies(other_, 6), "*-1 $-1 "));
 }
 
+TEST_P(SessionTest, AnInvalidSubcommandDiscardsItsTransaction) {
+  for (const char* const command : {"CLIENT NO-SUCH", "CONFIG GET", "CLIENT SETNAME a b", "XINFO STREAM"})
+    EXPECT_TRUE(
+        absl::EndsWith(Ask(absl::StrCat("MULTI\nSET k v\n", command, "\nEXEC\nGET k\n")), "errors. $-1 "))
+        << command;
+}
+
 TEST_P(SessionTest, ManySubscriptionsComeAndGoInTurns) {
   constexpr size_t kChannels = 10'000;
   std::string request = absl::StrCat("*", kChannels + 1, "\r\n$9\r\nSUBSCRIBE\r\n");
