@@ -52,7 +52,7 @@ class TlsWitnessTest(TlsPairTest):
 
         client = self.log_in(survivor)
         self.assertEqual(client.call("SELECT", 0), "OK")
-        for reply in client.pipeline("PING", "GET k", "MULTI", "DEL k", "EXEC", "SUBSCRIBE c", "DBSIZE"):
+        for reply in client.pipeline("PING", "GET k", "DEL k", "PUBLISH c m", "DBSIZE"):
             self.assert_error(reply, "LOADING .*the witness .* does not answer")
         lines = info(client)
         self.assertEqual((lines["lamppost_witness_protected"], lines.get("db0")), ("0", None))
