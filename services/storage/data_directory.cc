@@ -339,10 +339,12 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
     ++at;
   }
   if (!status.ok() || at >= bytes_min) return status;
-  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("the log ", file_name, " has lost acknowledged writes: it is truncated to ",
-                                at, " of ", bytes_min, " bytes; restore a backup, or delete the file ",
-                                LogEnd::kFileName, " beside it to start without these writes"));
+  return MakeError(
+      absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+      absl::StrCat("the log ", file_name, " has lost acknowledged writes: it is truncated to ", at, " of ",
+                   bytes_min,
+                   " bytes. Check with 'lamppost status' if another member has them; then delete the file ",
+                   LogEnd::kFileName, " beside the log to start without them. Or restore a backup"));
 }
 
 absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min) {

@@ -34,17 +34,17 @@ void WitnessHost::Send(NodeIndex node, Direction direction, uint64_t earliest_ms
 WitnessAnswer WitnessHost::Serve(NodeIndex from, const WitnessCall& call, Store* store) {
   if (run_->now_ms() < down_until_ms_) return {call.id, absl::UnavailableError("does not answer")};
   if (store->incarnation == 0) store->incarnation = ++incarnations_;
-  if (!call.record) return {call.id, absl::OkStatus(), store->incarnation, store->version, store->record};
-  if (call.if_version != store->version) {
+  Record& record = store->records[call.cluster_id];
+  if (!call.record) return {call.id, absl::OkStatus(), store->incarnation, record.version, record.text};
+  if (call.if_version != record.version) {
     run_->Count("event a write of the record fails its condition");
     return {call.id, absl::AbortedError("the record has changed")};
   }
-  if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && store->version &&
-      store->record == *call.record)
+  if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && record.version && record.text == *call.record)
     return {call.id};
-  store->version = Timestamp{++store->counter, {"W", store->incarnation}};
-  store->record = *call.record;
-  run_->Log("the witness stores for ", NodeId(from), ": ", store->record);
+  record = {Timestamp{++store->counter, {"W", store->incarnation}}, *call.record};
+  store->latest = record.text;
+  run_->Log("the witness stores for ", NodeId(from), ": ", record.text);
   return {call.id};
 }
 

@@ -1,7 +1,7 @@
 // The simulated witnesses, and the links from the nodes to them.
 //
-// A witness is a record with a version, which a conditional write replaces. Each call travels by itself, so
-// calls overtake each other, and one that its node has given up can still take effect.
+// A witness has a record for each cluster id, with a version, which a conditional write replaces. Each call
+// travels by itself, so calls overtake each other, and one that its node has given up can still take effect.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_FAILOVER_SIM_WITNESS_HOST_H_
@@ -28,7 +28,8 @@ class WitnessHost {
   // Each URL names a witness of its own. on_answer may never run.
   void Call(NodeIndex from, const std::string& url, WitnessCall call,
             std::function<void(WitnessAnswer)> on_answer);
-  const std::string& RecordAt(const std::string& url) { return stores_[url].record; }
+  // The text of the latest write.
+  const std::string& RecordAt(const std::string& url) { return stores_[url].latest; }
   // When the last call so far arrives.
   uint64_t last_arrival_ms() const { return last_arrival_us_ / 1000 + 1; }
 
@@ -44,11 +45,15 @@ class WitnessHost {
   void DelayAtRandom(uint64_t percent) { late_percent_ = percent; }
 
  private:
+  struct Record {
+    std::optional<Timestamp> version;
+    std::string text;
+  };
   struct Store {
     uint64_t incarnation = 0;  // 0: it takes a new one with its next call.
-    std::optional<Timestamp> version;
     uint64_t counter = 0;
-    std::string record;
+    std::map<uint64_t, Record> records;  // By cluster id.
+    std::string latest;
   };
 
   void Send(NodeIndex node, Direction direction, uint64_t earliest_ms, std::function<void()> arrive);

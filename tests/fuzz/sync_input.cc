@@ -50,17 +50,17 @@ std::string EncodeMessage(const kv::SyncMessage& message) {
 }
 
 bool Same(const kv::SyncMessage& a, const kv::SyncMessage& b) {
-  return a.clock == b.clock && a.cluster == b.cluster && a.boot_id == b.boot_id &&
-         a.receiver_incarnation == b.receiver_incarnation && a.from == b.from && a.to == b.to &&
-         Same(a.entries, b.entries) && a.last == b.last && a.progress == b.progress && a.after == b.after &&
-         a.sequence == b.sequence;
+  return a.clock == b.clock && a.cluster == b.cluster && a.cluster_id == b.cluster_id &&
+         a.boot_id == b.boot_id && a.receiver_incarnation == b.receiver_incarnation && a.from == b.from &&
+         a.to == b.to && Same(a.entries, b.entries) && a.last == b.last && a.progress == b.progress &&
+         a.after == b.after && a.sequence == b.sequence;
 }
 
 bool Same(const kv::SyncAnswer& a, const kv::SyncAnswer& b) {
-  return a.clock == b.clock && a.refusal == b.refusal && a.cluster == b.cluster && a.boot_id == b.boot_id &&
-         a.version_vector == b.version_vector && a.durable_version_vector == b.durable_version_vector &&
-         a.incoming == b.incoming && a.progress == b.progress && a.sequence == b.sequence &&
-         a.content_hash == b.content_hash;
+  return a.clock == b.clock && a.refusal == b.refusal && a.cluster == b.cluster &&
+         a.cluster_id == b.cluster_id && a.boot_id == b.boot_id && a.version_vector == b.version_vector &&
+         a.durable_version_vector == b.durable_version_vector && a.incoming == b.incoming &&
+         a.progress == b.progress && a.sequence == b.sequence && a.content_hash == b.content_hash;
 }
 
 }  // namespace lamppost::fuzz

@@ -178,7 +178,8 @@ TEST_F(Counters, SurviveRestoresAndFullSyncs) {
     node->Kill();
     node->WipeDisk();
   }
-  At("A", {"snapshot", "restore", file, "--id", "A", "--data-dir", cluster_->node("A")->data_directory()});
+  At("A", {"snapshot", "restore", file, "--same-cluster", "--id", "A", "--data-dir",
+           cluster_->node("A")->data_directory()});
   for (const char* id : {"A", "B"}) ASSERT_OK(cluster_->node(id)->Start());
   EXPECT_EQ(At("A", {"incr", "x", "100"}), "101\n");
   SetLinksOf("A", LinkProxy::Mode::kOpen);

@@ -183,20 +183,27 @@ TEST_F(Snapshot, VerifyDescribesAndRestoreRecoversTheContents) {
   EXPECT_EQ(facts.at("bytes").get<uint64_t>(), fs::file_size(file_));
   EXPECT_THAT(RunLamppost({"snapshot", "verify", file_}).out, HasSubstr(status->content_hash()));
 
-  // Restores the whole cluster by restoring the snapshot at each node. The content hash then changes within
-  // moments, because it includes the record that the nodes write about their finished incarnations.
+  // Restores the whole cluster: A gets the snapshot, and the others start empty. The content hash then
+  // changes within moments, because it includes the record that the nodes write about their finished
+  // incarnations.
+  const std::string old_cluster_id = cluster_.client("A")->Status()->cluster_id();
   const auto last = cluster_.client("A")->Get("key002999");
   ASSERT_OK(last.status());
   for (const std::string& id : cluster_.ids()) {
     ASSERT_OK(cluster_.client(id)->Put("key000001", "after the snapshot").status());
     ASSERT_EQ(cluster_.node(id)->Stop().value(), 0);
     cluster_.node(id)->WipeDisk();
-    const Finished restored = RunLamppost(
-        {"snapshot", "restore", file_, "--data-dir", cluster_.node(id)->data_directory(), "--id", id});
-    ASSERT_EQ(restored.exit_code, 0) << restored.err;
   }
+  const Finished restoration = RunLamppost(
+      {"snapshot", "restore", file_, "--data-dir", cluster_.node("A")->data_directory(), "--id", "A"});
+  ASSERT_EQ(restoration.exit_code, 0) << restoration.err;
+  EXPECT_THAT(restoration.out, HasSubstr("starts a new cluster"));
   ASSERT_OK(cluster_.StartAll());
+  ASSERT_OK(cluster_.WaitConverged());
+  const std::string cluster_id = cluster_.client("A")->Status()->cluster_id();
+  EXPECT_NE(cluster_id, old_cluster_id);
   for (const std::string& id : cluster_.ids()) {
+    EXPECT_EQ(cluster_.client(id)->Status()->cluster_id(), cluster_id) << id;
     EXPECT_EQ(cluster_.client(id)->Text("key000001"), "value") << id;
     EXPECT_FALSE(cluster_.client(id)->Text("key000007")) << id;
     EXPECT_EQ(cluster_.client(id)->Status()->keys(), 2999u) << id;
@@ -204,7 +211,33 @@ TEST_F(Snapshot, VerifyDescribesAndRestoreRecoversTheContents) {
     ASSERT_OK(restored.status());
     EXPECT_EQ(restored->version().SerializeAsString(), last->version().SerializeAsString()) << id;
   }
+}
+
+TEST_F(Snapshot, NodeOfANewClusterCannotJoinTheOldOne) {
+  ASSERT_OK(cluster_.StartAll());
+  ASSERT_OK(cluster_.client("A")->Put("x", "old").status());
   ASSERT_OK(cluster_.WaitConverged());
+  ASSERT_EQ(Save(cluster_.node("C"), file_).exit_code, 0);
+  const std::string directory = NewTestPath("copy");
+  ASSERT_EQ(RunLamppost({"snapshot", "restore", file_, "--data-dir", directory, "--id", "D"}).exit_code, 0);
+  const std::unique_ptr<Node> copy = NodeOn(directory, "D");
+  ASSERT_OK(copy->Start());
+  ASSERT_OK(copy->client()->Put("x", "staging").status());
+
+  const Finished added =
+      RunLamppost({"--node", cluster_.node("A")->address(), "member", "add", copy->address()});
+  EXPECT_THAT(added.err,
+              HasSubstr("belongs to the cluster with the id " + copy->client()->Status()->cluster_id()));
+
+  ASSERT_EQ(copy->Stop().value(), 0);
+  copy->set_peers({"http://" + cluster_.node("A")->address()});
+  ASSERT_OK(copy->Launch());
+  ASSERT_OK(WaitFor("the copy to see where it is", absl::Seconds(20), [&] {
+    const auto status = copy->client()->Status();
+    return status.ok() && status->state() == kv::v1::NODE_STATE_NOT_A_MEMBER;
+  }));
+  EXPECT_THAT(copy->Log(), HasSubstr(cluster_.client("A")->Status()->cluster_id()));
+  EXPECT_EQ(cluster_.client("A")->Text("x"), "old");
 }
 
 TEST_F(Snapshot, RestoringAnOldBackupRevivesNoDeletedKeys) {
@@ -228,7 +261,7 @@ TEST_F(Snapshot, RestoringAnOldBackupRevivesNoDeletedKeys) {
   cluster_.node("C")->Kill();
   cluster_.node("C")->WipeDisk();
   ASSERT_EQ(RunLamppost({"snapshot", "restore", file_, "--data-dir", cluster_.node("C")->data_directory(),
-                         "--id", "C"})
+                         "--id", "C", "--same-cluster"})
                 .exit_code,
             0);
   ASSERT_OK(cluster_.node("C")->Start());
@@ -248,7 +281,8 @@ TEST_F(Snapshot, CopyOfARunningNodeRejectsWrites) {
   ASSERT_OK(cluster_.WaitConverged());
   ASSERT_EQ(Save(cluster_.node("C"), file_).exit_code, 0);
   const std::string directory = NewTestPath("copy");
-  const Finished restored = RunLamppost({"snapshot", "restore", file_, "--data-dir", directory, "--id", "C"});
+  const Finished restored =
+      RunLamppost({"snapshot", "restore", file_, "--data-dir", directory, "--id", "C", "--same-cluster"});
   ASSERT_EQ(restored.exit_code, 0) << restored.err;
   EXPECT_THAT(restored.out, HasSubstr("of cluster lamppost\n"));
   EXPECT_THAT(restored.out,

@@ -277,7 +277,8 @@ TEST_F(Watch, ContinuesAtARestoredNodeIfItsPeersHaveTheData) {
   ASSERT_OK(cluster_->WaitConverged());
   node->Kill();
   node->WipeDisk();
-  ASSERT_EQ(RunLamppost({"snapshot", "restore", snapshot, "--data-dir", node->data_directory(), "--id", "A"})
+  ASSERT_EQ(RunLamppost({"snapshot", "restore", snapshot, "--data-dir", node->data_directory(), "--id", "A",
+                         "--same-cluster"})
                 .exit_code,
             0);
   ASSERT_OK(node->Start());

@@ -28,8 +28,9 @@ def is_silent(*clients):
     return not select.select([client.socket for client in clients], [], [], SILENCE_S)[0]
 
 
-def preamble(sender, receiver, cluster="lamppost", hops=1, client="ipv4:192.0.2.1:1", certificates=""):
-    return f"LAMPPOST-TUNNEL 2\n{cluster}\n{sender}\n{receiver}\n{hops}\n{client}\n{certificates}\0".encode()
+def preamble(sender, receiver, cluster="lamppost", cluster_id=0, hops=1, client="ipv4:192.0.2.1:1", certificates=""):
+    lines = ["LAMPPOST-TUNNEL 2", cluster, cluster_id, sender, receiver, hops, client, certificates]
+    return "\n".join(map(str, lines)).encode() + b"\0"
 
 
 class Tunnel(Connection):
@@ -166,6 +167,7 @@ class TunnelTest(ClusterTest):
         self.assertNotIn(b"192.0.2.1", self.open_tunnel(primary, valid).call("CLIENT", "INFO"))
         for forged in [preamble("X", primary.id), preamble("", primary.id), preamble(primary.id, primary.id),
                        preamble(replica.id, third.id), preamble(replica.id, primary.id, cluster="other"),
+                       preamble(replica.id, primary.id, cluster_id=1), preamble(replica.id, primary.id, cluster_id="x"),
                        preamble(replica.id, primary.id, hops=3), preamble(replica.id, primary.id, client="a b"),
                        valid.replace(b" 2\n", b" 1\n"), valid[:20] + b"\0", valid[:-1] + b"x" * MIB]:
             self.assertIsNone(self.open_tunnel(primary, forged), forged[:100])

@@ -48,7 +48,9 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       "--force", [arguments] { arguments->force = client::Force::kYes; },
       "Remove the node even if it is responding; writes that it has not replicated yet are lost");
   remove->final_callback([arguments] { arguments->action = MemberAction::kRemove; });
-  remove->footer("To bring the node back, empty its data directory and use 'member add'.");
+  remove->footer(
+      "The node can return with an empty data directory and 'member add'. Before you empty it, check "
+      "with\n'lamppost status' that another member has the keys.");
 
   CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of the Redis port");
   hand_over
@@ -110,9 +112,10 @@ namespace {
 
 constexpr char kRestoreFooter[] =
     "Works without a running node. Verifies the whole file before it creates anything. The restored\n"
-    "node starts a new incarnation and joins its cluster like a node that was offline: it receives the\n"
-    "writes that it lacks, and keys that were deleted in the meantime stay deleted. To return a whole\n"
-    "cluster to a snapshot, stop all nodes, restore the snapshot at one, and start the others empty.";
+    "node starts a new cluster, which the nodes of the old one cannot join. Restore the snapshot at one\n"
+    "node only, and start the others with empty data directories.\n"
+    "With --same-cluster, the node joins the snapshot's cluster like a node that was offline: it receives\n"
+    "the writes that it lacks, and keys that were deleted in the meantime stay deleted.";
 
 }  // namespace
 
@@ -141,6 +144,10 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
       ->type_name("ID");
   restore->add_option("--cluster", arguments->cluster, "Set the name of the cluster [as in the snapshot]")
       ->type_name("NAME");
+  restore
+      ->add_flag("--same-cluster", arguments->is_same_cluster,
+                 "Return the node to the snapshot's cluster, whose other members still have their data")
+      ->excludes("--cluster");
   restore->footer(kRestoreFooter);
 }
 

@@ -71,9 +71,10 @@ enum class SnapshotAction { kSave, kVerify, kRestore };
 struct SnapshotArguments {
   SnapshotAction action = SnapshotAction::kSave;
   std::string file;
-  std::string data_directory;  // For restore.
-  std::string node_id;         // For restore.
-  std::string cluster;         // For restore. Empty: as in the snapshot.
+  std::string data_directory;    // For restore.
+  std::string node_id;           // For restore.
+  std::string cluster;           // For restore. Empty: as in the snapshot.
+  bool is_same_cluster = false;  // For restore.
 };
 
 // Adds the commands. `arguments` must outlive the app.

@@ -434,8 +434,8 @@ TEST_F(SnapshotArgumentsTest, RejectsIncompleteAndUnknownCommands) {
   }
 }
 
-TEST_F(SnapshotArgumentsTest, HelpExplainsThatRestoreStartsANewIncarnation) {
-  EXPECT_THAT(Unwrapped({"help", "snapshot", "restore"}), HasSubstr("starts a new incarnation"));
+TEST_F(SnapshotArgumentsTest, HelpExplainsThatRestoreStartsANewCluster) {
+  EXPECT_THAT(Unwrapped({"help", "snapshot", "restore"}), HasSubstr("starts a new cluster"));
 }
 
 }  // namespace

@@ -303,7 +303,9 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("conflicts"), Conflicts(status)});
   if (status.link_faults() > 0) table.Add({Title("faults"), Faults(status)});
   table.Add({Title("durability"), EnumWord(status.durability())});
-  table.Add({Title("cluster"), Printable(status.cluster())});
+  const std::string cluster_id =
+      status.cluster_id().empty() ? "" : absl::StrCat(", id ", status.cluster_id());
+  table.Add({Title("cluster"), Printable(status.cluster() + cluster_id)});
   table.Add({Title("version"), Printable(status.version())});
   table.Add({Title("up"), FormatDurationMs(static_cast<int64_t>(status.uptime_ms()))});
   if (!status.damage().empty()) table.Add({Title("damage"), Cell(Printable(status.damage()), Style::kBad)});
@@ -561,7 +563,10 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
     // From this host, the address may lead to another node.
-    const bool is_peer = result.ok() && result.response.cluster() == survivor.cluster() &&
+    const std::string& cluster_id = result.response.cluster_id();
+    const bool is_foreign =
+        !cluster_id.empty() && !survivor.cluster_id().empty() && cluster_id != survivor.cluster_id();
+    const bool is_peer = result.ok() && result.response.cluster() == survivor.cluster() && !is_foreign &&
                          (peer.node_id().empty() ? node_id != survivor.node_id() : node_id == peer.node_id());
     if (!is_peer) continue;
     return MakeError(
@@ -585,7 +590,9 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
     absl::StrAppend(&warning, "The witness names only ", peer_id, ", so ", peer_id, " has served without ",
                     node_id, ". Its writes from that time will be lost, and it may still be running.\n");
   }
-  return warning + "The other node must stay down, and may return only with an empty data directory.\n";
+  return warning +
+         "The other node must stay down, and may return only with an empty data directory. Move its present "
+         "one away and keep it: 'lamppost rescue' finds the writes that only it has.\n";
 }
 
 int ForceToServe(Context* context) {

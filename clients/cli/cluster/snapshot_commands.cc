@@ -12,6 +12,7 @@
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/admin_client.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/kv/snapshot/restore.h"
 
@@ -166,21 +167,21 @@ int RunVerify(Context* context) {
                     FactsTable(*facts, file, context->io().out_colour));
 }
 
-// Explains which cluster the restored node will join. The operator may want an independent copy instead.
-std::string JoinAdvice(const kv::SnapshotFacts& facts, const std::string& node_id,
-                       const std::string& cluster) {
+// Explains which cluster the restored node will join.
+std::string JoinAdvice(const kv::SnapshotFacts& facts, const kv::RestorePlan& plan) {
+  const std::string& node_id = plan.node_id;
   const std::string members = Printable(absl::StrJoin(facts.members, ", "));
-  if (cluster != facts.header.cluster) {
-    return absl::StrCat("it will not join the members of cluster ", Printable(facts.header.cluster), " (",
-                        members, ")\n");
+  if (plan.new_cluster_id != 0) {
+    return absl::StrCat("it starts a new cluster: start its peers with empty data directories\n",
+                        "to return it to the snapshot's cluster (", members,
+                        "), restore with --same-cluster\n");
   }
   if (facts.members.count(node_id) == 0) {
     return absl::StrCat("it is not yet a member of that cluster (", members,
                         "): add it with 'lamppost member add' before you start it\n");
   }
   return absl::StrCat("it takes the place of node ", node_id, " among the members of that cluster (", members,
-                      "): stop that node, and start this one at its address\n"
-                      "for an independent copy, restore with another --cluster\n");
+                      "): stop that node, and start this one at its address\n");
 }
 
 int RunRestore(Context* context) {
@@ -190,6 +191,7 @@ int RunRestore(Context* context) {
   plan.data_directory = arguments.data_directory;
   plan.node_id = arguments.node_id;
   plan.cluster = arguments.cluster;
+  if (!arguments.is_same_cluster) plan.new_cluster_id = std::max<uint64_t>(RandomNumber(), 1);
   plan.on_progress = FileProgress(context);
   const absl::StatusOr<kv::SnapshotFacts> facts = kv::RestoreDirectory(plan);
   if (!facts.ok()) {
@@ -206,11 +208,12 @@ int RunRestore(Context* context) {
   json["restored"] = {{"data_dir", plan.data_directory},
                       {"node_id", plan.node_id},
                       {"cluster", cluster},
+                      {"same_cluster", arguments.is_same_cluster},
                       {"members", facts->members}};
   return PrintFacts(
       context, *facts, json,
       absl::StrCat("restored ", KeysText(*facts), " into ", plan.data_directory, ", for node ", plan.node_id,
-                   " of cluster ", Printable(cluster), "\n", JoinAdvice(*facts, plan.node_id, cluster)));
+                   " of cluster ", Printable(cluster), "\n", JoinAdvice(*facts, plan)));
 }
 
 }  // namespace

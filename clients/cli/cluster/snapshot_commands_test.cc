@@ -78,7 +78,7 @@ TEST_F(SnapshotCommandTest, RestoreRejectsAnInvalidNodeIdAsAUsageError) {
 TEST_F(SnapshotCommandTest, RestoreEscapesTheIdsOfTheMembers) {
   WriteSnapshot();
   const CommandResult result =
-      RunWords({"snapshot", "restore", file_, "--data-dir", directory_, "--id", "A"});
+      RunWords({"snapshot", "restore", file_, "--data-dir", directory_, "--id", "A", "--same-cluster"});
   EXPECT_EQ(result.exit_code, 0) << result.err;
   EXPECT_THAT(result.out, HasSubstr("among the members of that cluster (\\x1b[31m, A)"));
 }

@@ -51,6 +51,7 @@ absl::StatusOr<Heir> CallOffer(const Settings& settings, const Address& peer, co
   v1::OfferRequest request;
   ToProto(legacy.writes, request.mutable_writes());
   ToProto(legacy.gc_watermark, request.mutable_gc_watermark());
+  request.set_cluster_id(legacy.cluster_id.final_value());
   const absl::StatusOr<v1::OfferResponse> response =
       CallPeer(settings, peer, &ReplicationStub::Offer, std::move(request), kOfferTimeout, goes_on);
   if (!response.ok()) return response.status();
@@ -62,12 +63,12 @@ absl::Status CallVouch(const Settings& settings, const Address& peer, absl::Func
       .status();
 }
 
-StandingOffer::StandingOffer(Settings settings, const std::vector<Address>& peers)
+StandingOffer::StandingOffer(Settings settings, const std::vector<Address>& peers, ClusterId cluster_id)
     : settings_(std::move(settings)) {
   for (const Address& peer : peers) {
-    threads_.emplace_back([this, peer] {
+    threads_.emplace_back([this, peer, empty = Legacy{{}, {}, cluster_id}] {
       do {
-        CallOffer(settings_, peer, {}, [this] { return !ended_.HasBeenNotified(); }).IgnoreError();
+        CallOffer(settings_, peer, empty, [this] { return !ended_.HasBeenNotified(); }).IgnoreError();
       } while (!ended_.WaitForNotificationWithTimeout(kOfferPause));
     });
   }

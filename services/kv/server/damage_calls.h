@@ -31,7 +31,7 @@ absl::Status CallVouch(const Settings& settings, const Address& peer, absl::Func
 // Starts a thread for each peer.
 class StandingOffer {
  public:
-  StandingOffer(Settings settings, const std::vector<Address>& peers);
+  StandingOffer(Settings settings, const std::vector<Address>& peers, ClusterId cluster_id);
   ~StandingOffer();
   StandingOffer(const StandingOffer&) = delete;
   StandingOffer& operator=(const StandingOffer&) = delete;

@@ -161,6 +161,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
   response->set_node_id(self.node_id);
   response->set_incarnation(self.incarnation);
   response->set_cluster(facts.cluster);
+  if (replica.cluster_id().is_final) response->set_cluster_id(replica.cluster_id().ToHex());
   response->set_version(facts.version);
   ToProto(replica.version_vector(), response->mutable_version_vector());
   response->set_keys(replica.data_state().keys);
@@ -713,7 +714,7 @@ void Node::PollDamage(uint64_t now_ms) {
 
 void Node::UpdateDelivery() {
   Delivery delivery;
-  delivery.legacy = {replica_->LastWrites(), replica_->data_state().gc_watermark};
+  delivery.legacy = {replica_->LastWrites(), replica_->data_state().gc_watermark, replica_->cluster_id()};
   delivery.incarnation = replica_->me().incarnation;
   for (const Peer& peer : replica_->peers()) {
     if (!replica_->members().IsAnswering(peer)) continue;
@@ -733,9 +734,10 @@ Delivery Node::delivery() const {
 
 // A node that is damaged or full would wait for the writes in vain.
 absl::Status Node::JudgeOffer(const Identity& caller, const Legacy& legacy) {
-  if (caller.cluster != settings_.cluster) {
+  if (caller.cluster != settings_.cluster || legacy.cluster_id.IsForeignTo(replica_->cluster_id())) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kClusterMismatch,
-                     absl::StrCat("it belongs to cluster ", settings_.cluster));
+                     absl::StrCat("it belongs to cluster ", settings_.cluster, " with the id ",
+                                  replica_->cluster_id().ToHex()));
   }
   const auto may_be_caller = [&](const Peer& peer) {
     return !peer.is_retired() && (peer.node_id().empty() || peer.node_id() == caller.node_id);

@@ -244,7 +244,9 @@ absl::Status Supervisor::Start() {
   }
   Log(LogLevel::kInfo, "serving", fields);
   for (const std::string& store : SetAsideStores(settings_.data_directory)) {
-    Log(LogLevel::kWarn, "a damaged store was set aside; rescue the writes that only it has, then delete it",
+    Log(LogLevel::kWarn,
+        "a damaged store was set aside; delete it only after this command has saved the writes that no "
+        "member has",
         {{"run", RescueCommand(settings_, store)}});
   }
   return absl::OkStatus();
@@ -268,7 +270,7 @@ Supervisor::Help Supervisor::AwaitHelp() {
       standing_offer_.reset();
       continue;
     }
-    if (!standing_offer_) standing_offer_.emplace(settings_, Peers());
+    if (!standing_offer_) standing_offer_.emplace(settings_, Peers(), earlier.legacy.cluster_id);
     if (node_->damage().ok()) {
       node_->SuspectDamage(absl::DataLossError("a peer needs data that the node cannot read"));
       continue;
@@ -295,8 +297,9 @@ std::optional<Legacy> Supervisor::Close() {
 }
 
 bool Supervisor::PassOn() {
-  if (!standing_offer_) standing_offer_.emplace(settings_, Peers());
-  const Helper helper = AskPeers(legacy_.value_or(Legacy()), [this](const Heir& heir) {
+  const Legacy legacy = legacy_.value_or(Legacy());
+  if (!standing_offer_) standing_offer_.emplace(settings_, Peers(), legacy.cluster_id);
+  const Helper helper = AskPeers(legacy, [this](const Heir& heir) {
     if (legacy_ && legacy_->writes.IsCoveredBy(heir.version_vector)) return Help::kFill;
     return MonotonicMs() >= next_extract_ms_ ? Help::kInherit : Help::kNone;
   });

@@ -95,11 +95,13 @@ absl::StatusOr<SnapshotFacts> Verify(InputFile* file, const ProgressFn& on_progr
 // Stores the contents of a snapshot.
 class Builder : public SnapshotSink {
  public:
-  Builder(Identity identity, RocksDbStorage* storage) : identity_(std::move(identity)), storage_(storage) {}
+  Builder(const RestorePlan& plan, RocksDbStorage* storage) : plan_(plan), storage_(storage) {}
 
   absl::Status Begin(const SnapshotHeader& header) override {
-    if (identity_.cluster.empty()) identity_.cluster = header.cluster;
-    restoration_ = std::make_unique<Restoration>(identity_, header.state, storage_);
+    const Identity identity = {plan_.node_id, plan_.cluster.empty() ? header.cluster : plan_.cluster};
+    State state = header.state;
+    if (plan_.new_cluster_id != 0) state.cluster_id = ClusterId::FromFinal(plan_.new_cluster_id);
+    restoration_ = std::make_unique<Restoration>(identity, std::move(state), storage_);
     return storage_->Commit(restoration_->TakeBatch(), Durability::kSync);
   }
   absl::Status Add(const std::string& key, const Version& version) override {
@@ -114,13 +116,13 @@ class Builder : public SnapshotSink {
   }
 
  private:
-  Identity identity_;
+  const RestorePlan& plan_;
   RocksDbStorage* const storage_;
   std::unique_ptr<Restoration> restoration_;
 };
 
 absl::StatusOr<SnapshotFacts> Build(const RestorePlan& plan, InputFile* file, RocksDbStorage* storage) {
-  Builder builder({plan.node_id, plan.cluster}, storage);
+  Builder builder(plan, storage);
   SnapshotReader reader(&builder);
   absl::StatusOr<SnapshotFacts> facts = Verify(file, plan.on_progress, &reader);
   if (!facts.ok()) return facts;
@@ -246,6 +248,7 @@ Restoration::Restoration(Identity identity, State snapshot, const StoreReader* s
   state_.version_vector = snapshot_.version_vector;
   state_.gc_watermark = snapshot_.gc_watermark;
   state_.dictionary = snapshot_.dictionary;
+  state_.cluster_id = snapshot_.cluster_id;
   // Does not continue from the snapshot's clock_limit, which was reserved far ahead. That is safe, because
   // the node starts a new incarnation.
   state_.clock_limit = std::max(

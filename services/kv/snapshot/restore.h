@@ -25,6 +25,8 @@ struct RestorePlan {
   std::string data_directory;
   std::string node_id;
   std::string cluster;  // Empty: the cluster of the snapshot.
+  // The final id of the new cluster that the node starts. 0: the node returns to the cluster of the snapshot.
+  uint64_t new_cluster_id = 0;
   // Called with the bytes read so far and the size of the file, which is 0 for a pipe. May be empty.
   std::function<void(uint64_t done, uint64_t total)> on_progress = {};
 };
@@ -62,8 +64,8 @@ absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan);
 // Until the batch of Finish is committed, no node can open the store (FORMAT_UNKNOWN). Not thread-safe.
 class Restoration {
  public:
-  // `snapshot`: the state of the node when the snapshot was taken. `store` must outlive this object, and have
-  // each batch before the next call, because the indexes of collections span batches.
+  // `snapshot`: the state of the node when the snapshot was taken; the store gets its cluster id. `store`
+  // must outlive this object, and have each batch before the next call, because indexes span batches.
   Restoration(Identity identity, State snapshot, const StoreReader* store);
 
   // DATA_LOSS (SNAPSHOT_DAMAGED) if the keys do not ascend or the version contradicts the state.

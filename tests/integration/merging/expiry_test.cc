@@ -87,8 +87,8 @@ TEST_P(Renewals, SurviveARestoreFromASnapshot) {
   const auto restore = [&] {
     node("B")->Kill();
     node("B")->WipeDisk();
-    const Finished restored =
-        RunLamppost({"snapshot", "restore", file, "--data-dir", node("B")->data_directory(), "--id", "B"});
+    const Finished restored = RunLamppost({"snapshot", "restore", file, "--data-dir",
+                                           node("B")->data_directory(), "--id", "B", "--same-cluster"});
     ASSERT_EQ(restored.exit_code, 0) << restored.err;
     LetBSeeTheExpiry();
   };

@@ -840,6 +840,7 @@ void Failover::UpdateRoute() {
   route_.node_id = next_hop_;
   route_.address = next_hop == nullptr ? "" : replica_->peers()[next_hop->index].address();
   route_.is_direct = state_.role == Role::kReplica;
+  route_.cluster_id = replica_->cluster_id().final_value();
   route_.reached.clear();
   for (const Contact* const contact : contacts_.reached()) route_.reached.push_back(contact->node_id());
 }

@@ -35,6 +35,7 @@ struct Route {
   bool is_direct = false;  // It is the primary. Only then are tunnels of other nodes passed on, too.
   // The members that this node reaches. It refuses and closes the tunnels of all others.
   std::vector<std::string> reached;
+  uint64_t cluster_id = 0;  // See ClusterId::final_value.
 
   friend bool operator==(const Route&, const Route&) = default;
 };

@@ -13,8 +13,6 @@ namespace {
 constexpr uint64_t kWatchMs = 1000;
 constexpr uint64_t kRetryMs = 250;
 constexpr uint64_t kRewriteMs = 10'000;
-// Two clusters with one name overwrite the record in turn, so each of them sees its own most of the time.
-constexpr uint64_t kSharedMs = 60'000;
 
 std::string StoreName(const std::string& node_id, uint64_t store) {
   return absl::StrCat(node_id, "/", absl::Hex(store, absl::kZeroPad16));
@@ -78,6 +76,7 @@ void Witness::Call(Phase phase, WitnessCall call) {
   phase_ = phase;
   due_ms_ = contacts_.running_ms() + (call.record ? options_.witness_write_ms() : options_.witness_call_ms());
   call.id = ++call_id_;
+  call.cluster_id = replica_.cluster_id().value;
   call_ = std::move(call);
   answer_.reset();
 }
@@ -108,7 +107,7 @@ void Witness::Fail(absl::string_view error) {
 void Witness::OnRead(const WitnessAnswer& answer) {
   error_.clear();
   own_.incarnation = answer.incarnation;
-  TakeRecord(absl::StrSplit(answer.record, ' ', absl::SkipEmpty()));
+  stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
   has_claim_ &= is_forced_ || stores_.empty() || Names(store_);
   version_ = answer.version;
   read_ms_ = contacts_.now_ms();
@@ -124,14 +123,6 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   }
 }
 
-void Witness::TakeRecord(std::vector<std::string> stores) {
-  const bool was_named = Names(store_);
-  stores_ = std::move(stores);
-  const bool names_peer = peer() != nullptr && Names(StoreNameOf(*peer()));
-  if (was_named && stores_.size() == 2 && !Names(store_) && !names_peer)
-    shared_until_ms_ = contacts_.running_ms() + kSharedMs;
-}
-
 void Witness::OnWritten() {
   is_write_failing_ = contacts_.running_ms() >= write_ms_ + options_.witness_call_ms();
   stores_ = std::move(writing_);
@@ -144,13 +135,12 @@ void Witness::OnWritten() {
 // claim that the read has seen. A later claim and the release have the same condition, so one of them fails.
 std::string Witness::ReleaseAfterEcho() {
   const Contact* const replica = peer();
-  if (replica == nullptr || !SharesWitness(*replica)) return "";
+  if (replica == nullptr || !SharesWitness(*replica) || !SharesFinalId(*replica)) return "";
   const ElectionState& other = replica->state();
   const bool follows = other.role == Role::kReplica && other.leader == replica_.me() && other.is_in_sync;
   if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
   Write({store_, StoreNameOf(*replica)});
-  const bool is_shared = contacts_.running_ms() < shared_until_ms_;
-  if (stores_.empty() || is_shared || Names(store_) || Names(StoreNameOf(*replica))) return "";
+  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
   return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
                       "; if they were lost without a copy, so are the latest acknowledged writes");
 }
@@ -174,6 +164,12 @@ bool Witness::NamesBoth(const Contact& peer) const {
 bool Witness::SharesWitness(const Contact& peer) const {
   const WitnessState& other = peer.state().witness;
   return other.url == own_.url && other.incarnation == own_.incarnation && own_.incarnation != 0;
+}
+
+// A node with a provisional id may come to look for the record under another one.
+bool Witness::SharesFinalId(const Contact& peer) const {
+  const ClusterId& own = replica_.cluster_id();
+  return own.is_final && replica_.peers()[peer.index].report().cluster_id == own;
 }
 
 // An entry of --peers that has never answered may be this node's own address.
@@ -222,8 +218,6 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
                         "; give both nodes the same --redis-witness");
   }
   if (HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
-  if (contacts_.running_ms() < shared_until_ms_)
-    return "another cluster of the same name overwrites the witness's record; give each its own --cluster";
   if (other == nullptr) return "the other node does not answer";
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");

@@ -44,6 +44,7 @@ namespace lamppost::kv {
 // answers may be lost or delayed without limit.
 struct WitnessCall {
   uint64_t id = 0;
+  uint64_t cluster_id = 0;                   // The witness has one record for each.
   std::optional<std::string> record = {};    // The text to write, possibly empty. Unset: the call reads.
   std::optional<Timestamp> if_version = {};  // For a write. Unset: only if the record is absent.
 };
@@ -105,12 +106,12 @@ class Witness {
   void Fail(absl::string_view error);
   void OnRead(const WitnessAnswer& answer);
   void OnWritten();
-  void TakeRecord(std::vector<std::string> stores);
   bool IsOtherStore(const std::string& store) const;
   std::string ReleaseAfterEcho();
   bool Names(const std::string& store) const;
   bool NamesBoth(const Contact& peer) const;
   bool SharesWitness(const Contact& peer) const;
+  bool SharesFinalId(const Contact& peer) const;
   std::string WhyUnprotected(bool are_both_in_sync) const;
 
   const FailoverOptions& options_;
@@ -136,8 +137,7 @@ class Witness {
   // When the latest write began, and whether it has failed or was slow.
   uint64_t write_ms_ = 0;
   bool is_write_failing_ = false;
-  uint64_t shared_until_ms_ = 0;  // Another cluster has recently overwritten the record.
-  uint64_t read_ms_ = 0;          // When its answer arrived, in the time of the heartbeats.
+  uint64_t read_ms_ = 0;  // When its answer arrived, in the time of the heartbeats.
 };
 
 }  // namespace lamppost::kv

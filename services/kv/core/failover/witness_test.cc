@@ -300,10 +300,10 @@ TEST_F(WitnessTest, WitnessThatOnlyAnswersReadsIsNoProtection) {
   EXPECT_EQ(Problem(), "");
 }
 
-TEST_F(WitnessTest, RecordThatAnotherClusterOverwritesIsNoProtection) {
+TEST_F(WitnessTest, CallsNameTheRecordByTheClusterId) {
   Pass(300, PrimaryB());
-  for (const std::string& record : {Both(), std::string("A/1 B/2"), Both()}) Show(record, PrimaryB());
-  EXPECT_TRUE(absl::StrContains(Problem(), "its own --cluster")) << Problem();
+  ASSERT_TRUE(call_);
+  EXPECT_EQ(call_->cluster_id, cluster_.replica(1).cluster_id().final_value());
 }
 
 TEST_F(WitnessTest, NodeWithoutAWitnessSaysThatItsPeerHasOne) {

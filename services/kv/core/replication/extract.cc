@@ -45,8 +45,10 @@ absl::Status CheckCanInherit(const Replica& replica, const std::string& damaged_
     }
   }
   if (legacy.gc_watermark.IsCoveredBy(own) || own.NewestIncarnation(damaged_id) == 0) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotEmpty,
-                   "its data is so old that deleted keys would return; move its data directory away");
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kMemberNotEmpty,
+      "its data is so old that deleted keys would return; save what is readable here with 'lamppost rescue "
+      "--all' before you move either data directory away");
 }
 
 absl::StatusOr<std::optional<VersionVector>> ReadExtractBase(const StoreReader& store) {
@@ -113,8 +115,8 @@ void ExtractBuilder::AddData(absl::string_view key, absl::string_view record, Wr
 }
 
 Legacy ExtractBuilder::legacy() const {
-  if (lacked_versions_ == 0) return {CoveredByBoth(state_.version_vector, known_), {}};
-  return {state_.version_vector, state_.gc_watermark};
+  if (lacked_versions_ == 0) return {CoveredByBoth(state_.version_vector, known_), {}, state_.cluster_id};
+  return {state_.version_vector, state_.gc_watermark, state_.cluster_id};
 }
 
 WriteBatch ExtractBuilder::Finish(VersionVector heir) const {

@@ -31,6 +31,7 @@ namespace lamppost::kv {
 struct Legacy {
   VersionVector writes;
   VersionVector gc_watermark;
+  ClusterId cluster_id = {};  // None if it is unreadable.
 };
 
 // Whether the replica has the legacy of the damaged member, or may become its heir. FAILED_PRECONDITION:

@@ -150,6 +150,22 @@ void LocalNode::RenewBirth() {
   group_->changes_state = true;
 }
 
+void LocalNode::DrawClusterId() {
+  if (state_.cluster_id.value != 0) return;
+  uint64_t seed = options_.incarnation_seed;
+  state_.cluster_id.value = std::max<uint64_t>(SplitMix64(&seed), 1);
+  group_->changes_state = true;
+}
+
+void LocalNode::AdoptClusterId(const ClusterId& of_member) {
+  ClusterId& own = state_.cluster_id;
+  const bool prevails = of_member.is_final || (of_member.value != 0 && of_member.value < own.value);
+  if (own.is_final || !prevails) return;
+  own = of_member;
+  group_->changes_state = true;
+  group_->output.urgency = Urgency::kMustBeStable;
+}
+
 bool LocalNode::AcceptedByPeer() {
   const bool was_duplicate = std::exchange(is_duplicate_, false);
   is_nonmember_ = false;
@@ -190,19 +206,19 @@ std::optional<absl::Status> LocalNode::DeletionRefusal(size_t members) const {
   if (state_.removed) {
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
-        "the node was removed from its cluster and rejects writes. To bring it back, empty its data "
-        "directory and use 'member add'");
+        absl::StrCat("the node was removed from its cluster and rejects writes. To bring it back, ",
+                     kHowToReturn));
   }
   if (is_duplicate_ && members > 1) {
     return MakeRetryableError(
         absl::StatusCode::kUnavailable, reasons::kDuplicateNodeId,
-        "its peers know another process with this node id, so writes here would not be replicated: "
-        "remove this data directory, or stop the other process and start this one at "
-        "its address",
+        "its peers know another process with this node id, so writes here would not be replicated. Compare "
+        "the two with 'lamppost status', stop the one that is the copy, and run the other at the node's "
+        "address",
         1000);
   }
   // These writes would not replicate until the node is added.
-  if (is_nonmember_) return CheckReady(Readiness::kNotAMember);
+  if (is_nonmember_ || is_misplaced_) return CheckReady(Readiness::kNotAMember);
   return CanStore() ? std::nullopt : write_refusal_;
 }
 

@@ -85,6 +85,15 @@ class LocalNode {
   // Declares the data directory to be created in the present incarnation. REQUIRES: IsDecided().
   void RenewBirth();
 
+  // Gives a store without a cluster id a provisional one.
+  void DrawClusterId();
+  // Takes a member's id if it is final or lower, unless the own id is final. So all first members arrive at
+  // the lowest of their ids, in whichever groups they meet. The change is durable with the group.
+  void AdoptClusterId(const ClusterId& of_member);
+  // See Membership::IsInForeignCluster. The node then rejects writes.
+  void set_misplaced(bool is_misplaced) { is_misplaced_ = is_misplaced; }
+  bool IsMisplaced() const { return is_misplaced_; }
+
   // A peer accepts this node as a member. Returns whether the node needs a new incarnation, because another
   // process may have written in the present one.
   bool AcceptedByPeer();
@@ -129,6 +138,7 @@ class LocalNode {
   void Sign(uint64_t counter, Message* message) const {
     message->clock = {counter, me()};
     message->cluster = options_.cluster;
+    message->cluster_id = state_.cluster_id;
     message->boot_id = options_.boot_id;
     message->birth = state_.birth;
     message->fence = fence_;
@@ -152,6 +162,7 @@ class LocalNode {
   bool is_decided_ = false;
   bool is_duplicate_ = false;  // Peers know another process with this node's id. Also stored on disk.
   bool is_nonmember_ = false;  // The peers reject this node, and it has to wait until it is added.
+  bool is_misplaced_ = false;
   std::optional<absl::Status> write_refusal_;
   Exempt exempt_ = Exempt::kNothing;
   uint64_t free_disk_bytes_ = UINT64_MAX;

@@ -72,8 +72,9 @@ std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes) 
                       "restart it with --memory-bytes-max ", (needed_bytes >> 20) + 1, "MiB or more");
 }
 
-Membership::Membership(const ReplicaOptions& options, const DataSet* data, Group* group)
-    : options_(options), data_(data), group_(group) {
+Membership::Membership(const ReplicaOptions& options, const LocalState* own, const DataSet* data,
+                       Group* group)
+    : options_(options), own_(*own), data_(data), group_(group) {
   for (const std::string& address : options.peer_addresses) peers_.emplace_back(address);
 }
 
@@ -205,7 +206,8 @@ bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
 // | any other                                 | kNotAtAddress                            |
 Refusal Membership::CheckSender(const SyncMessage& message) const {
   const Origin& sender = message.clock.origin;
-  if (message.cluster != options_.cluster) return Refusal::kClusterMismatch;
+  if (message.cluster != options_.cluster || message.cluster_id.IsForeignTo(own_.cluster_id))
+    return Refusal::kClusterMismatch;
   if (!IsPlausible(sender, data_->version_vector())) return Refusal::kInvalid;
   if (sender.node_id == options_.node_id) {
     return message.boot_id == options_.boot_id ? Refusal::kSelf : Refusal::kDuplicateNodeId;
@@ -337,6 +339,19 @@ bool Membership::IsOutsider() const {
   });
 }
 
+bool Membership::AllShare(const ClusterId& id) const {
+  return count() > 1 && std::all_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
+           return peer.is_retired() || (peer.has_answered() && ImpliesMembership(peer.last_refusal()) &&
+                                        peer.report().cluster_id.value == id.value);
+         });
+}
+
+bool Membership::IsInForeignCluster() const {
+  return has_met_foreign_node_ && std::none_of(peers_.begin(), peers_.end(), [](const Peer& peer) {
+           return peer.has_answered() || (peer.is_seed() && !peer.node_id().empty());
+         });
+}
+
 // The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
 // complete peer fill this node, even if another peer was ahead and is gone.
 bool Membership::HasDataOfAllNodes() const {
@@ -380,6 +395,12 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (answer.cluster != options_.cluster)
     return refuse(
         absl::StrCat("the peer belongs to cluster ", answer.cluster, ", not to ", options_.cluster));
+  if (answer.cluster_id.IsForeignTo(own_.cluster_id)) {
+    has_met_foreign_node_ = true;
+    return refuse(absl::StrCat("the peer's data belongs to the cluster with the id ",
+                               answer.cluster_id.ToHex(), ", but this node's to ", own_.cluster_id.ToHex(),
+                               "; check --peers, and see 'A node of another cluster' in docs/operations.md"));
+  }
   if (node_id == options_.node_id) {
     if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
     // An address that belonged to another member is kept, because that member still exists.
@@ -395,7 +416,7 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   }
   if (!plausible) return refuse("the peer sent an invalid node id or incarnation");
   if (IsRefused(node_id, answer.birth))
-    return refuse("the peer was removed: it can return with an empty data directory after 'member add'");
+    return refuse(absl::StrCat("the peer was removed. To bring it back, ", kHowToReturn));
   // A name can lead to another member for a while. That must not retire either of the two.
   if (!peer->node_id().empty() && peer->node_id() != node_id) {
     return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,

@@ -56,7 +56,7 @@ struct StabilityBlocker {
 class Membership {
  public:
   // All arguments must outlive this object.
-  Membership(const ReplicaOptions& options, const DataSet* data, Group* group);
+  Membership(const ReplicaOptions& options, const LocalState* own, const DataSet* data, Group* group);
 
   // Reads the node ids and the memory of the peers, as known before the restart.
   absl::Status Load(const Store& store);
@@ -110,6 +110,12 @@ class Membership {
   // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
   // nodes that list each other accept each other, but that makes neither a member.
   bool IsOutsider() const;
+  // Whether the node has peers, and each one accepts it and has answered with this cluster id.
+  bool AllShare(const ClusterId& id) const;
+  // Whether the store has been put among the hosts of another cluster: a foreign node has answered at an
+  // address of --peers, and this store has never met a member at any of them. A store that has met one
+  // treats a foreign node like an absent member, so a reused address does not stop it.
+  bool IsInForeignCluster() const;
   // Returns the wall clock in microseconds since 1970, but at most a minute more than any peer's. So
   // one wrong wall clock cannot push the counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;
@@ -177,11 +183,13 @@ class Membership {
   void VisitUnfinished(const std::vector<Progress>& members, Visit visit) const;
 
   const ReplicaOptions& options_;
+  const LocalState& own_;
   const DataSet* const data_;
   Group* const group_;
   std::vector<Peer> peers_;
   // The node was filling before its restart, and has forgotten what its peers had reported.
   bool was_filling_ = false;
+  bool has_met_foreign_node_ = false;                      // Since the start of this process.
   std::map<std::string, uint64_t> memory_bytes_;           // By node id: the latest report, which is stored.
   std::map<std::string, RecordedMember> records_;          // By node id.
   std::map<ProcessId, std::optional<uint64_t>> rejected_;  // Since when; unset once that has been logged.

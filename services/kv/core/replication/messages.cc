@@ -51,7 +51,7 @@ const char* ToString(Refusal refusal) {
     case Refusal::kBusy:
       return "the peer accepts this later: one of the two nodes has not received all data yet";
     case Refusal::kRemoved:
-      return "this node was removed: it can return with an empty data directory after 'member add'";
+      return "this node was removed from the cluster";
     case Refusal::kNotAtAddress:
       return "the peer reaches another process at this node's address";
     case Refusal::kOtherFence:

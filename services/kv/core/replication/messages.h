@@ -65,6 +65,7 @@ using Trace = std::shared_ptr<const VectorClock>;
 struct SyncMessage {
   Timestamp clock;  // When it was sent. Its origin is the sender's incarnation (0: undecided).
   std::string cluster;
+  ClusterId cluster_id;
   uint64_t boot_id = 0;
   uint64_t receiver_incarnation = 0;
   VersionVector from;
@@ -116,6 +117,12 @@ enum class Refusal {
   kOtherFence,    // Only one of the two nodes knows of the latest election; see Replica::SetFence.
 };
 
+// For people: how a node returns with a new disk.
+inline constexpr char kHowToReturn[] =
+    "check with 'lamppost status' that another member has the keys, move the node's data directory away, "
+    "start "
+    "the node, and use 'member add'";
+
 // For people: "the peer belongs to another cluster".
 const char* ToString(Refusal refusal);
 // Whether a node that answers with this refusal considers the sender a member.
@@ -140,6 +147,7 @@ struct NodeReport {
   ServiceLevel service_level = ServiceLevel::kUnready;
   uint64_t fence = 0;             // As in SyncMessage.
   uint64_t memory_bytes_max = 0;  // As in ReplicaOptions.
+  ClusterId cluster_id;
 };
 
 struct SyncAnswer : NodeReport {

@@ -96,7 +96,7 @@ Replica::Replica(ReplicaOptions options, const Store* store)
       collector_(options_, store, &data_, &node_, &group_),
       writer_(store, &data_, &collector_, &node_, &group_),
       merger_(store, &data_, &collector_, &node_, &group_),
-      members_(options_, &data_, &group_),
+      members_(options_, &node_.state(), &data_, &group_),
       sender_(options_, &data_, &node_, &members_, &group_),
       ledger_(options_, data_.table(), &group_),
       held_replies_(options_.held_replies_max) {
@@ -110,6 +110,7 @@ absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, c
   options.extract_base = *extract_base;
   std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
   if (absl::Status status = replica->Load(); !status.ok()) return status;
+  replica->node_.DrawClusterId();
   replica->node_.StartClock();
   return replica;
 }
@@ -358,7 +359,10 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   if (refusal == Refusal::kDuplicateNodeId) receiver_.OnProcessRejected(sender, message.boot_id);
   if (refusal == Refusal::kNone) refusal = receiver_.CheckLink(link, sender, message.boot_id);
   members_.LogRejectedProcess(message, refusal);
-  if (refusal == Refusal::kNone) members_.NoteNeededMemory(message);
+  if (refusal == Refusal::kNone) {
+    node_.AdoptClusterId(message.cluster_id);
+    members_.NoteNeededMemory(message);
+  }
   if (refusal == Refusal::kNone && !message.reached_at.empty()) members_.DropOwnEntry(message.reached_at);
   if (refusal == Refusal::kNone && receiver_.IsBusyFor(message, group_.now_ms)) refusal = Refusal::kBusy;
   const bool is_greeting = message.IsGreeting();
@@ -510,10 +514,15 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   writer_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
   const uint64_t taken_before = peers()[index].report().version_vector.At(me());
-  if (!members_.AcceptAnswer(index, answer)) return;
+  const bool is_accepted = members_.AcceptAnswer(index, answer);
+  node_.set_misplaced(members_.IsInForeignCluster());
+  if (!is_accepted) return;
   if (answer.version_vector.At(me()) > taken_before) members_.mutable_peer(index)->ResetFurthestFrame();
   CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.incoming.At(me())));
   if (ImpliesMembership(answer.refusal)) {
+    node_.AdoptClusterId(answer.cluster_id);
+    if (!cluster_id().is_final && members_.AllShare(cluster_id()))
+      node_.AdoptClusterId(ClusterId::FromFinal(cluster_id().value));
     const bool needs_incarnation = node_.AcceptedByPeer();
     if (needs_incarnation) StartNewIncarnation("another process had its node id");
   }
@@ -792,7 +801,7 @@ bool Replica::IsFilling() const {
 }
 
 Readiness Replica::readiness() const {
-  if (node_.state().removed || node_.IsNonmember()) return Readiness::kNotAMember;
+  if (node_.state().removed || node_.IsNonmember() || node_.IsMisplaced()) return Readiness::kNotAMember;
   if (IsFilling()) return Readiness::kFilling;
   const bool may_lack_all = !node_.IsDecided() && data_.state().max_write == 0 && member_count() > 1;
   return may_lack_all ? Readiness::kStarting : Readiness::kReady;

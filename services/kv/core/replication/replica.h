@@ -187,6 +187,7 @@ class Replica {
   bool IsIncarnationDecided() const { return node_.IsDecided(); }
   Origin me() const { return node_.me(); }
   const LocalState& local_state() const { return node_.state(); }
+  const ClusterId& cluster_id() const { return node_.state().cluster_id; }
   const DataState& data_state() const { return data_.state(); }
   State state() const { return {node_.state(), data_.state()}; }  // A copy of both.
   const VersionVector& version_vector() const { return data_.version_vector(); }

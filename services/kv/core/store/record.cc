@@ -16,7 +16,10 @@ constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
-constexpr uint8_t kKnownStateFlags = kRemoved | kJoined | kFilling | kHasHiddenHash;
+constexpr uint8_t kHasClusterId = 0x20;
+constexpr uint8_t kClusterIdIsFinal = 0x40;
+constexpr uint8_t kKnownStateFlags =
+    kRemoved | kJoined | kFilling | kHasHiddenHash | kHasClusterId | kClusterIdIsFinal;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -105,6 +108,10 @@ absl::StatusOr<Dictionary> DecodeDictionary(absl::string_view bytes) {
   return dictionary;
 }
 
+std::string ClusterId::ToHex() const {
+  return absl::StrCat(absl::Hex(value, absl::kZeroPad16));
+}
+
 std::string EncodeIdentity(const Identity& identity) {
   std::string out;
   PutString(identity.node_id, &out);
@@ -150,7 +157,10 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutBigEndian64(node.birth, &out);
   const bool has_hidden_hash = data.hidden_hash != ContentHash();
   out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) |
-                                  (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0)));
+                                  (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0) |
+                                  (node.cluster_id.value != 0 ? kHasClusterId : 0) |
+                                  (node.cluster_id.is_final ? kClusterIdIsFinal : 0)));
+  if (node.cluster_id.value != 0) PutBigEndian64(node.cluster_id.value, &out);
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.outdated_tombstones})
@@ -178,6 +188,10 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.removed = (flags & kRemoved) != 0;
   state.joined = (flags & kJoined) != 0;
   state.filling = (flags & kFilling) != 0;
+  if (flags & kHasClusterId) state.cluster_id.value = decoder.BigEndian64();
+  state.cluster_id.is_final = (flags & kClusterIdIsFinal) != 0;
+  if ((flags & (kHasClusterId | kClusterIdIsFinal)) != 0 && state.cluster_id.value == 0)
+    return DamagedRecord("state");
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
   for (uint64_t* number :

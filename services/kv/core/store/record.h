@@ -47,6 +47,25 @@ struct Identity {
   std::string cluster;
 };
 
+// Tells the stores of one cluster from those of all others, whatever their names. Each new store draws a
+// provisional id; LocalNode::AdoptClusterId and Membership::AllShare turn the ids of the members into one.
+struct ClusterId {
+  uint64_t value = 0;     // 0: none.
+  bool is_final = false;  // Implies a value, which never changes again.
+
+  // For messages that carry only final ids. 0: none.
+  static ClusterId FromFinal(uint64_t value) { return {value, value != 0}; }
+  uint64_t final_value() const { return is_final ? value : 0; }
+  // Whether the two ids prove that their stores belong to different clusters.
+  bool IsForeignTo(const ClusterId& other) const {
+    return is_final && other.is_final && value != other.value;
+  }
+  // 16 hexadecimal digits.
+  std::string ToHex() const;
+
+  friend bool operator==(const ClusterId&, const ClusterId&) = default;
+};
+
 // The part of the state that concerns the node itself. Only LocalNode changes it.
 struct LocalState {
   uint64_t clock_limit = 0;  // No greater counter has been issued.
@@ -54,6 +73,7 @@ struct LocalState {
   uint64_t birth = 0;        // The incarnation in which this data directory was created; 0: it is empty.
   bool removed = false;      // This node was removed from the cluster and writes nothing any more.
   bool joined = false;       // A peer has accepted this node as a member.
+  ClusterId cluster_id;
 };
 
 // The position of an origin in a store's dictionary. Each store numbers the origins in its own order.

@@ -82,7 +82,7 @@ class PartsTest : public ::testing::Test {
   GarbageCollector collector_{options_, &storage_, &data_, &node_, &group_};
   Writer writer_{&storage_, &data_, &collector_, &node_, &group_};
   Merger merger_{&storage_, &data_, &collector_, &node_, &group_};
-  Membership members_{options_, &data_, &group_};
+  Membership members_{options_, &node_.state(), &data_, &group_};
 };
 
 }  // namespace lamppost::kv::testing

@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/redis/net/port.h"
 #include "services/kv/redis/protocol/preamble.h"
 #include "services/kv/redis/session/input_buffer.h"
@@ -158,7 +159,9 @@ class Arrival final : public Channel {
     const bool is_verified = inbound_.stream->is_encrypted();
     if (is_verified && CertifiedSender() != preamble->sender)
       return CloseForLimit("a tunnel needs the certificate of the node that opens it");
-    if (preamble->cluster != options.cluster || preamble->receiver != options.node_id)
+    const bool is_foreign = ClusterId::FromFinal(preamble->cluster_id)
+                                .IsForeignTo(ClusterId::FromFinal(port_->route().cluster_id));
+    if (preamble->cluster != options.cluster || is_foreign || preamble->receiver != options.node_id)
       return CloseForLimit("its tunnel is meant for another cluster or node");
     inbound_.member = preamble->sender;
     // Without a line in the log, because a member can reach this node a moment before the reverse holds.
@@ -206,8 +209,8 @@ class Arrival final : public Channel {
     if (tunnel_ && (is_second_hop_ || !route_.is_direct || route_.node_id == inbound_.member)) return Close();
     stage_ = Stage::kOpening;
     const Options& options = port_->hub()->options;
-    const Preamble preamble = {options.cluster,     options.node_id, route_.node_id,
-                               tunnel_.has_value(), inbound_.peer,   inbound_.certificates};
+    const Preamble preamble = {options.cluster,     route_.cluster_id, options.node_id,      route_.node_id,
+                               tunnel_.has_value(), inbound_.peer,     inbound_.certificates};
     cancel_opening_ = port_->next_hop()->Open(
         preamble,
         [self = Share(this)](std::unique_ptr<ClientStream> stream) { self->OnOpened(std::move(stream)); });

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 
@@ -16,18 +17,20 @@ constexpr size_t kClientAddressBytesMax = 128;
 }  // namespace
 
 std::string Preamble::Encode() const {
-  return absl::StrCat(kPreambleFirstLine, "\n", cluster, "\n", sender, "\n", receiver, "\n",
-                      is_second_hop ? 2 : 1, "\n", client, "\n", certificates) +
+  return absl::StrCat(kPreambleFirstLine, "\n", cluster, "\n", absl::Hex(cluster_id), "\n", sender, "\n",
+                      receiver, "\n", is_second_hop ? 2 : 1, "\n", client, "\n", certificates) +
          kPreambleEnd;
 }
 
 std::optional<Preamble> Preamble::Parse(absl::string_view bytes) {
   if (bytes.empty() || bytes.find(kPreambleEnd) != bytes.size() - 1) return std::nullopt;
   bytes.remove_suffix(1);
-  const std::vector<std::string> lines = absl::StrSplit(bytes, absl::MaxSplits('\n', 6));
-  if (lines.size() != 7 || lines[0] != kPreambleFirstLine || (lines[4] != "1" && lines[4] != "2"))
+  const std::vector<std::string> lines = absl::StrSplit(bytes, absl::MaxSplits('\n', 7));
+  uint64_t cluster_id = 0;
+  if (lines.size() != 8 || lines[0] != kPreambleFirstLine || !absl::SimpleHexAtoi(lines[2], &cluster_id) ||
+      (lines[5] != "1" && lines[5] != "2"))
     return std::nullopt;
-  Preamble preamble = {lines[1], lines[2], lines[3], lines[4] == "2", lines[5], lines[6]};
+  Preamble preamble = {lines[1], cluster_id, lines[3], lines[4], lines[5] == "2", lines[6], lines[7]};
   // The client's address appears in the log and in CLIENT LIST.
   if (preamble.sender.empty() || preamble.client.size() > kClientAddressBytesMax ||
       !std::ranges::all_of(preamble.client, absl::ascii_isgraph))

@@ -96,11 +96,21 @@ absl::Status IdentityUnknown(const std::string& url, const absl::Status& why) {
 
 // The cluster may have deleted keys that the new node still has, and collected their tombstones, because it
 // did not wait for a node that was no member.
-absl::Status NotEmpty(const std::string& node_id) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotEmpty,
-                   absl::StrCat("node ", node_id,
-                                " holds data of other nodes, which this cluster may have deleted since: "
-                                "empty its data directory, start it again, and add it then"));
+absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
+  constexpr char kAdvice[] =
+      ". Keep a copy with 'lamppost snapshot save' at that node, restart it with an empty data directory, "
+      "and "
+      "add it then";
+  if (!found.cluster_id.empty() && found.cluster_id != own.ToHex()) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberMismatch,
+                     absl::StrCat("node ", found.node_id, " belongs to the cluster with the id ",
+                                  found.cluster_id, ", not to ", own.ToHex(), kAdvice));
+  }
+  if (!found.has_data_of_others) return absl::OkStatus();
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kMemberNotEmpty,
+      absl::StrCat("node ", found.node_id,
+                   " holds data of other nodes, which this cluster may have deleted since", kAdvice));
 }
 
 // An entry of --peers that has never answered does not count, as in Witness::HasTooManyMembers.
@@ -171,7 +181,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (status.ok() && is_certified) status = CheckCertified(probe->context, probe->response.node_id());
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
-                                 HasDataOfOthers(probe->response)});
+                                 probe->response.cluster_id(), HasDataOfOthers(probe->response)});
       });
 }
 
@@ -237,26 +247,26 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
       refusal = IdentityUnknown(url, found.status());
     }
     if (!refusal.ok()) return AddCall::Fail(std::move(pending->call), refusal);
-    const Contents contents = found.ok() && found->has_data_of_others ? Contents::kHasData : Contents::kEmpty;
-    Record(std::move(pending->call), found.ok() ? found->node_id : wanted_id, url, contents);
+    Record(std::move(pending->call), found.value_or(NodeIdentity{wanted_id, "", ""}), url);
   };
   // Uses at most half of the time until the caller's deadline, so that the caller still receives the answer.
   FetchNodeIdentity(*address, options_.credentials, std::min(now + kProbeMax, now + (deadline - now) / 2),
                     on_answer);
 }
 
-void MemberAdmin::Record(std::unique_ptr<AddCall> call, const std::string& node_id,
-                         const std::string& address, Contents contents) {
+void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& found,
+                         const std::string& address) {
   v1::Member* member = call->response()->mutable_member();
-  member->set_node_id(node_id);
+  member->set_node_id(found.node_id);
   member->set_address(address);
   member->set_state(v1::MEMBER_STATE_MEMBER);
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending, node_id, address, contents](Replica* replica) {
-    absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(node_id, address);
-    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, node_id);
+  PostCall(node_context_->driver(), pending, [this, pending, found, address](Replica* replica) {
+    absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(found.node_id, address);
+    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found.node_id);
     if (proposal.ok() && !room.ok()) proposal = room;
-    if (proposal.ok() && contents == Contents::kHasData) proposal = NotEmpty(node_id);
+    const absl::Status contents = CheckContents(found, replica->cluster_id());
+    if (proposal.ok() && !contents.ok()) proposal = contents;
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });
 }

@@ -22,6 +22,7 @@ namespace lamppost::kv {
 struct NodeIdentity {
   std::string node_id;
   std::string cluster;
+  std::string cluster_id;           // As in StatusResponse.
   bool has_data_of_others = false;  // It holds keys that other nodes may have written.
 };
 
@@ -64,12 +65,8 @@ class MemberAdmin {
   void Remove(std::unique_ptr<RemoveCall> call);
 
  private:
-  // The contents of the store of a node that is to be added.
-  enum class Contents { kEmpty, kHasData };
-
   // Writes the membership record of the new node, and answers the call.
-  void Record(std::unique_ptr<AddCall> call, const std::string& node_id, const std::string& address,
-              Contents contents);
+  void Record(std::unique_ptr<AddCall> call, const NodeIdentity& found, const std::string& address);
 
   const MemberAdminOptions options_;
   NodeContext* const node_context_;

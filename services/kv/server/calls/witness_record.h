@@ -9,7 +9,7 @@
 
 namespace lamppost::kv {
 
-// The name of the cluster follows.
+// The id of the cluster follows, as in ClusterId::ToHex.
 inline constexpr absl::string_view kWitnessKeyPrefix = "lamppost/witness/";
 
 // Whether the value is a short text that is fit for the log and for INFO.

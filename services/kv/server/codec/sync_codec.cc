@@ -69,6 +69,17 @@ constexpr int kOriginsMax = 10000;
 // Limits the memory of a decoded message, in the units of ApproximateBytes. Senders stay far below it.
 constexpr uint64_t kDecodedBytesMax = uint64_t{64} << 20;
 
+template <typename Message>
+ClusterId ClusterIdOf(const Message& message) {
+  return {message.cluster_id(), message.cluster_id_final() && message.cluster_id() != 0};
+}
+
+template <typename Message>
+void SetClusterId(const ClusterId& id, Message* message) {
+  message->set_cluster_id(id.value);
+  message->set_cluster_id_final(id.is_final);
+}
+
 absl::Status TooManyOrigins() {
   return Invalid("a message contains too many origins");
 }
@@ -333,6 +344,7 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
   SyncMessage sync;
   sync.clock = FromProto(message.clock());
   sync.cluster = message.cluster();
+  sync.cluster_id = ClusterIdOf(message);
   sync.boot_id = message.boot_id();
   sync.receiver_incarnation = message.receiver_incarnation();
   sync.from = FromProto(message.from());
@@ -392,6 +404,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   v1::SyncRequest message;
   ToProto(sync.clock, message.mutable_clock());
   message.set_cluster(sync.cluster);
+  SetClusterId(sync.cluster_id, &message);
   message.set_boot_id(sync.boot_id);
   message.set_receiver_incarnation(sync.receiver_incarnation);
   ToProto(sync.from, message.mutable_from());
@@ -427,6 +440,7 @@ absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_vie
   answer.clock = FromProto(message.clock());
   answer.refusal = RefusalFromProto(message.refusal());
   answer.cluster = message.cluster();
+  answer.cluster_id = ClusterIdOf(message);
   answer.boot_id = message.boot_id();
   answer.version_vector = FromProto(message.version_vector());
   answer.durable_version_vector = FromProto(message.durable_version_vector());
@@ -471,6 +485,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   ToProto(answer.clock, message.mutable_clock());
   message.set_refusal(static_cast<v1::SyncRefusal>(answer.refusal));
   message.set_cluster(answer.cluster);
+  SetClusterId(answer.cluster_id, &message);
   message.set_boot_id(answer.boot_id);
   ToProto(answer.version_vector, message.mutable_version_vector());
   ToProto(answer.durable_version_vector, message.mutable_durable_version_vector());

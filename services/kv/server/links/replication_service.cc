@@ -243,7 +243,8 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Offer(grpc::CallbackServerCont
       const v1::OfferRequest& request = pending->call->request();
       const absl::Status status =
           judge_offer_({request.clock().node_id(), request.cluster()},
-                       {FromProto(request.writes()), FromProto(request.gc_watermark())});
+                       {FromProto(request.writes()), FromProto(request.gc_watermark()),
+                        ClusterId::FromFinal(request.cluster_id())});
       ToProto(replica->version_vector(), pending->call->response()->mutable_version_vector());
       if (!status.ok()) return Call::Fail(std::move(pending->call), status);
       // The caller may give up its own copy of these writes.

@@ -75,7 +75,9 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
     return Unfit("rejects writes, because its disk is full; free some space there");
   if (status.write_refusal() != v1::WRITE_REFUSAL_UNSPECIFIED || !status.damage().empty())
-    return Unfit("rejects writes or is damaged; restart it with an empty data directory");
+    return Unfit(
+        "rejects writes or is damaged; once 'lamppost status' shows both nodes in sync, restart it with an "
+        "empty data directory");
   return status.incarnation() == 0 ? Unfit("is still starting") : absl::OkStatus();
 }
 
@@ -95,7 +97,7 @@ class WitnessLink::Call {
   void Begin(const WitnessCall& call, std::shared_ptr<Call> self) {
     self_ = std::move(self);
     link_->streams_.Add();
-    const std::string key = absl::StrCat(kWitnessKeyPrefix, caller_.cluster);
+    const std::string key = absl::StrCat(kWitnessKeyPrefix, ClusterId{call.cluster_id}.ToHex());
     is_write_ = call.record.has_value();
     running_ = is_write_ ? 1 : 2;
     if (!is_write_) {
