@@ -5,7 +5,8 @@ import subprocess
 from tests.redis.tls_pair import TlsPairTest, info
 from tests.support.nodes import PROGRAMS, Node, wait_for
 
-RECORD = "lamppost/witness/lamppost"
+PREFIX = "lamppost/witness/"
+RECORD = PREFIX + "0123456789abcdef"
 
 
 class TlsWitnessTest(TlsPairTest):
@@ -25,7 +26,7 @@ class TlsWitnessTest(TlsPairTest):
         return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
 
     def test_a_node_writes_only_its_record_and_the_witness_has_no_access(self):
-        self.assertRegex(self.run_as("node-A", self.witness, "get", RECORD), r"A/\w{16} B/\w{16}")
+        self.assertRegex(self.run_as("node-A", self.witness, "scan", PREFIX), r"A/\w{16} B/\w{16}")
         token = ("--token-file", self.tls / "user-reader.token")
         for name, node, words in [("node-A", self.witness, ("put", "other", "x", "--if-absent")),
                                   ("node-A", self.witness, (*token, "put", RECORD, "x", "--if-absent")),

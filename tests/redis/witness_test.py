@@ -3,6 +3,7 @@
 At the beginning of each test, A is the primary, B is in sync, and the witness W names both.
 """
 
+import shutil
 import statistics
 import subprocess
 import time
@@ -21,10 +22,14 @@ LEASE_S = 1
 METRIC = "lamppost_kv_redis_witness"
 
 
-def record_at(witness, cluster="lamppost"):
-    """Returns the ids of the nodes that the witness names."""
-    answer = witness.post(KV + "Get", key=f"lamppost/witness/{cluster}")
-    return [store.partition("/")[0] for store in answer.get("value", {}).get("text", "").split()]
+def record_at(witness, cluster_id=""):
+    """Returns the ids of the nodes that the witness names. Without an id, the witness must have one record."""
+    [entry] = witness.post(KV + "Scan", prefix=f"lamppost/witness/{cluster_id}")["entries"]
+    return [store.partition("/")[0] for store in entry["value"].get("text", "").split()]
+
+
+def cluster_id_of(node):
+    return node.post(KV + "Status")["clusterId"]
 
 
 def send_transaction(client, *commands):
@@ -452,22 +457,47 @@ class SetUpTest(WitnessTest):
         b.kill()
         self.wait_until_refused(a, "has peers")
 
-    def test_one_witness_serves_two_clusters(self):
-        a, b, w = self.start_hosts()
-        c, d = [self.enterContext(DataNode(node.place, node_id, "--cluster", "other"))
-                for node, node_id in [(a, "C"), (b, "D")]]
+    def start_second_pair(self, *node_ids):
+        """Starts another pair with the same cluster name on the same hosts. Its second node is the primary."""
+        c, d = [self.enterContext(DataNode(node.place, node_id)) for node, node_id in zip([self.a, self.b], node_ids)]
         self.enterContext(logs_after_failure(c, d))
         for node, peer in (c, d), (d, c):
             node.options += ["--peers", peer.url]
-            node.witness_url = w.url
+            node.witness_url = self.w.url
         start(c, d)
         make_primary(d, [c, d])
         wait_until_protected(c, d)
+        return c, d
+
+    def test_one_witness_serves_two_clusters_of_the_same_name(self):
+        a, b, w = self.start_hosts()
+        c, d = self.start_second_pair("C", "D")
         with self.router.cut(a, b):
             for winner, loser in (a, b), (d, c):
                 self.wait_until_served(winner, f"from a cut until {winner.id} serves", 5)
                 self.wait_until_refused(loser, f"has let {winner.id} serve alone")
-            self.assertEqual([record_at(w), record_at(w, "other")], [["A"], ["D"]])
+            self.assertEqual([record_at(w, cluster_id_of(node)) for node in (a, d)], [["A"], ["D"]])
+
+    def test_a_disk_of_another_pair_neither_merges_nor_serves_nor_stops_the_survivor(self):
+        a, b, _ = self.start_hosts()
+        staging_a, staging_b = self.start_second_pair("A", "B")
+        self.assertEqual([a.call("SET", "user", "real"), staging_b.call("SET", "user", "test")], ["OK", "OK"])
+        foreign_id = cluster_id_of(staging_b)
+        for node in staging_a, staging_b, b:
+            node.stop()
+        shutil.rmtree(b.data)
+        shutil.copytree(staging_b.data, b.data)
+        b.start()
+        wait_for("A to name the other cluster", lambda: foreign_id in str(a.post(KV + "Status")["peers"]))
+        time.sleep(QUIET_S)
+        self.assertEqual(a.call("GET", "user"), b"real")
+        self.assert_error(b.call("GET", "user"), "LOADING ")
+
+        restart(a)
+        self.wait_until_served(a, "from a restart beside a foreign node until A serves", 10)
+        b.empty_disk()
+        b.start()
+        self.assert_after_recovery(user="real")
 
     def test_a_third_member_is_not_added(self):
         a, b, w = self.start_hosts()
