@@ -56,6 +56,7 @@ int RunVerb(Context* context) {
                                             {Verb::kTrace, RunTrace},
                                             {Verb::kScenario, RunScenario},
                                             {Verb::kConsole, RunConsole},
+                                            {Verb::kSecret, RunSecret},
                                             {Verb::kTls, RunTls}};
   return kCommands->at(context->arguments().verb)(context);
 }

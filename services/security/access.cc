@@ -19,6 +19,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/security/certificate.h"
+#include "services/security/secret.h"
 
 namespace lamppost::security {
 namespace {
@@ -215,6 +216,9 @@ absl::StatusOr<Caller> Policy::Identify(const Credentials& credentials, absl::Ti
 }
 
 absl::StatusOr<Caller> Policy::ByToken(absl::string_view token) const {
+  const TokenHash hash = TokenHash::Of(token);
+  if (std::ranges::any_of(admin_tokens_, [&](const TokenHash& admin) { return admin.Equals(hash); }))
+    return Caller{{Identity::Kind::kUser, kAdminUser}, Roles::All()};
   const AccessList::User* const user = access_ ? access_->FindByToken(token) : nullptr;
   if (user == nullptr) {
     return MakeError(absl::StatusCode::kUnauthenticated, reasons::kTokenUnknown,

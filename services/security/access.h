@@ -124,10 +124,13 @@ struct Caller {
 // Identifies callers and determines their roles. Thread-safe.
 class Policy {
  public:
-  // Without a list of users, every valid user certificate gives full access, and there are no tokens.
-  // Without authorities, there are only tokens.
-  Policy(std::optional<Authorities> authorities, std::optional<AccessList> access)
-      : authorities_(std::move(authorities)), access_(std::move(access)) {}
+  // Without a list of users, every valid user certificate gives full access. Without authorities, there are
+  // only tokens. admin_tokens give full access as kAdminUser, whatever the list says.
+  Policy(std::optional<Authorities> authorities, std::optional<AccessList> access,
+         std::vector<TokenHash> admin_tokens = {})
+      : authorities_(std::move(authorities)),
+        access_(std::move(access)),
+        admin_tokens_(std::move(admin_tokens)) {}
 
   // UNAUTHENTICATED: CREDENTIALS_MISSING, TOKEN_UNKNOWN or an error of Authorities::Verify. PERMISSION_DENIED
   // (USER_UNKNOWN): the certificate belongs to a user who is not in the list.
@@ -142,6 +145,7 @@ class Policy {
 
   const std::optional<Authorities> authorities_;
   const std::optional<AccessList> access_;
+  const std::vector<TokenHash> admin_tokens_;
   mutable absl::Mutex mutex_;
   // Caches valid certificates, so that not every call has to verify them.
   mutable absl::flat_hash_map<std::string, Authorities::Verified> verified_ ABSL_GUARDED_BY(mutex_);

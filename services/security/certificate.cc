@@ -7,6 +7,7 @@
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
+#include <openssl/sha.h>
 #include <openssl/x509_vfy.h>
 #include <openssl/x509v3.h>
 
@@ -15,6 +16,7 @@
 #include <utility>
 
 #include "absl/status/status.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
@@ -203,13 +205,11 @@ std::string TextOf(BIO* bio) {
 }
 
 absl::StatusOr<KeyPair> PemOf(X509* certificate, EVP_PKEY* key) {
-  const BioPtr certificate_bio(BIO_new(BIO_s_mem()));
-  const BioPtr key_bio(BIO_new(BIO_s_secmem()));
-  if (PEM_write_bio_X509(certificate_bio.get(), certificate) != 1 ||
-      PEM_write_bio_PKCS8PrivateKey(key_bio.get(), key, nullptr, nullptr, 0, nullptr, nullptr) != 1) {
+  const BioPtr text(BIO_new(BIO_s_mem()));
+  std::string key_text = PemOfKey(key);
+  if (key_text.empty() || PEM_write_bio_X509(text.get(), certificate) != 1)
     return Failed("cannot write a certificate");
-  }
-  return KeyPair{TextOf(certificate_bio.get()), TextOf(key_bio.get())};
+  return KeyPair{TextOf(text.get()), std::move(key_text)};
 }
 
 bool SetSerial(X509* certificate) {
@@ -247,7 +247,7 @@ bool IsIpAddress(const std::string& host) {
 
 bool IsHostName(const std::string& host) {
   return !host.empty() && host.size() <= 253 &&
-         host.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-") ==
+         host.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") ==
              std::string::npos;
 }
 
@@ -274,21 +274,42 @@ CertificatePtr Begin(EVP_PKEY* key, absl::string_view name, const Validity& vali
   return done ? std::move(certificate) : nullptr;
 }
 
+// A verifier looks an issuer up by its name, so two keys must not share one. The length of the chain has no
+// limit, because authorities sign each other.
+CertificatePtr BeginLastingAuthority(EVP_PKEY* key) {
+  constexpr size_t kNameHashBytes = 8;
+  // RFC 5280 reserves the last second of the year 9999 for certificates without an end.
+  const Validity always = {absl::UnixEpoch(),
+                           absl::FromCivil(absl::CivilSecond(9999, 12, 31, 23, 59, 59), absl::UTCTimeZone())};
+  unsigned char* der = nullptr;
+  const int der_bytes = i2d_PUBKEY(key, &der);
+  if (der_bytes <= 0) return nullptr;
+  std::string hash(SHA256_DIGEST_LENGTH, '\0');
+  SHA256(der, static_cast<size_t>(der_bytes), reinterpret_cast<unsigned char*>(hash.data()));
+  OPENSSL_free(der);
+  CertificatePtr made =
+      Begin(key, absl::StrCat("Lamppost authority ", absl::BytesToHexString(hash.substr(0, kNameHashBytes))),
+            always);
+  X509* const self = made.get();
+  const bool done = self != nullptr && AddExtension(self, self, NID_basic_constraints, "critical,CA:TRUE") &&
+                    AddExtension(self, self, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+                    AddExtension(self, self, NID_subject_key_identifier, "hash");
+  return done ? std::move(made) : nullptr;
+}
+
 struct Certified {
   CertificatePtr certificate;
   KeyPtr key;
 };
 
-// `name` describes the certificate in the error message.
-absl::StatusOr<Certified> Parse(const KeyPair& pair, absl::string_view name) {
+absl::StatusOr<Certified> ParseAuthority(const KeyPair& pair) {
   absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(pair.certificate);
   if (!certificates.ok()) return certificates.status();
   Certified certified{std::move((*certificates)[0]), ParseKey(pair.key)};
-  if (certified.key == nullptr)
-    return BadCertificate(absl::StrCat("the key of ", name, " is encrypted or cannot be read"));
+  if (certified.key == nullptr) return BadCertificate("the authority's key is encrypted or cannot be read");
   const bool fits = X509_check_private_key(certified.certificate.get(), certified.key.get()) == 1;
   ERR_clear_error();
-  if (!fits) return BadCertificate(absl::StrCat("the key does not match ", name));
+  if (!fits) return BadCertificate("the key does not match the authority's certificate");
   return certified;
 }
 
@@ -320,7 +341,7 @@ absl::StatusOr<KeyPair> MakeAuthority(absl::string_view name, const Validity& va
 }
 
 absl::StatusOr<KeyPair> MakeCertificate(const KeyPair& authority, const CertificateRequest& request) {
-  const absl::StatusOr<Certified> issuer = Parse(authority, "the authority's certificate");
+  const absl::StatusOr<Certified> issuer = ParseAuthority(authority);
   if (!issuer.ok()) return issuer.status();
   const absl::StatusOr<std::string> names = AlternativeNames(request);
   if (!names.ok()) return names.status();
@@ -336,30 +357,28 @@ absl::StatusOr<KeyPair> MakeCertificate(const KeyPair& authority, const Certific
   return PemOf(made.get(), key.get());
 }
 
-absl::StatusOr<std::string> RenewCertificate(const KeyPair& authority, const KeyPair& old,
-                                             const Validity& validity) {
-  const absl::StatusOr<Certified> issuer = Parse(authority, "the authority's certificate");
-  if (!issuer.ok()) return issuer.status();
-  const absl::StatusOr<Certified> before = Parse(old, "the old certificate");
-  if (!before.ok()) return before.status();
-  X509* const certificate = before->certificate.get();
-  const bool is_ours = X509_verify(certificate, issuer->key.get()) == 1;
-  ERR_clear_error();
-  if (!is_ours) return BadCertificate("the certificate is not signed by this authority");
-  const absl::StatusOr<Identity> identity = IdentityOf(certificate);
-  if (!identity.ok()) return identity.status();
-  X509_EXTENSION* const names =
-      X509_get_ext(certificate, X509_get_ext_by_NID(certificate, NID_subject_alt_name, -1));
+bool IsCertifiableHost(const std::string& host) {
+  return IsIpAddress(host) || IsHostName(host);
+}
 
-  const CertificatePtr made = Begin(before->key.get(), identity->Text(), validity);
-  if (made == nullptr || !Fill(made.get(), issuer->certificate.get()) || names == nullptr ||
-      X509_add_ext(made.get(), names, -1) != 1 ||
-      X509_sign(made.get(), issuer->key.get(), EVP_sha256()) == 0) {
-    return Failed("cannot create a certificate");
+absl::StatusOr<std::string> CertifyAuthority(EVP_PKEY* key, EVP_PKEY* signer) {
+  const CertificatePtr issuer = BeginLastingAuthority(signer);
+  const CertificatePtr made = BeginLastingAuthority(key);
+  const BioPtr text(BIO_new(BIO_s_mem()));
+  if (issuer == nullptr || made == nullptr ||
+      X509_set_issuer_name(made.get(), X509_get_subject_name(issuer.get())) != 1 ||
+      !AddExtension(made.get(), issuer.get(), NID_authority_key_identifier, "keyid:always") ||
+      X509_sign(made.get(), signer, EVP_sha256()) == 0 || PEM_write_bio_X509(text.get(), made.get()) != 1) {
+    return Failed("cannot create an authority");
   }
-  absl::StatusOr<KeyPair> pair = PemOf(made.get(), before->key.get());
-  if (!pair.ok()) return pair.status();
-  return std::move(pair->certificate);
+  return TextOf(text.get());
+}
+
+std::string PemOfKey(EVP_PKEY* key) {
+  const BioPtr text(BIO_new(BIO_s_secmem()));
+  const bool is_written =
+      PEM_write_bio_PKCS8PrivateKey(text.get(), key, nullptr, nullptr, 0, nullptr, nullptr) == 1;
+  return is_written ? TextOf(text.get()) : "";
 }
 
 std::string CertificatesOf(SSL* connection) {

@@ -126,10 +126,15 @@ struct CertificateRequest {
 // invalid.
 absl::StatusOr<KeyPair> MakeCertificate(const KeyPair& authority, const CertificateRequest& request);
 
-// Creates a new certificate with the key and all names of `old`. INVALID_ARGUMENT (BAD_CERTIFICATE) if the
-// authority or `old` is invalid, or if `old` is from another authority.
-absl::StatusOr<std::string> RenewCertificate(const KeyPair& authority, const KeyPair& old,
-                                             const Validity& validity);
+// Whether CertificateRequest::hosts may contain this text.
+bool IsCertifiableHost(const std::string& host);
+
+// Returns a certificate (PEM) that never expires, in which the authority `signer` declares `key` an
+// authority. They may be the same key. Each authority is named after its key. Errors as for MakeAuthority.
+absl::StatusOr<std::string> CertifyAuthority(EVP_PKEY* key, EVP_PKEY* signer);
+
+// The reverse of ParseKey. Empty if OpenSSL fails.
+std::string PemOfKey(EVP_PKEY* key);
 
 }  // namespace lamppost::security
 

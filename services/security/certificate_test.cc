@@ -158,29 +158,5 @@ TEST(MakeCertificateTest, RejectsAnEncryptedKeyWithoutAskingForItsPassword) {
   EXPECT_THAT(std::string(made.status().message()), HasSubstr("encrypted"));
 }
 
-TEST(CertificateTest, RenewalKeepsTheKeyAndAllNames) {
-  const KeyPair authority = Authority();
-  const KeyPair old = *Make(authority, "lamppost://node/A");
-  const Validity later = {kIssued, kIssued + absl::Hours(1000)};
-  const auto renewed = RenewCertificate(authority, old, later);
-  ASSERT_TRUE(renewed.ok()) << renewed.status();
-  EXPECT_NE(*renewed, old.certificate);
-  const auto verified = Verify(authority, {*renewed, old.key});
-  ASSERT_TRUE(verified.ok()) << verified.status();
-  EXPECT_EQ(verified->identity.Text(), "node A");
-  const auto certificates = ParseCertificates(*renewed);
-  X509* const certificate = (*certificates)[0].get();
-  EXPECT_EQ(X509_check_host(certificate, "localhost", 0, 0, nullptr), 1);
-  EXPECT_EQ(X509_check_ip_asc(certificate, "::1", 0), 1);
-  EXPECT_EQ(NotAfter(certificate), later.not_after);
-  EXPECT_EQ(verified->not_after, kValidity.not_after) << "the authority expires earlier";
-  // This succeeds only if the renewed certificate still has the old key.
-  EXPECT_TRUE(RenewCertificate(authority, {*renewed, old.key}, later).ok());
-  EXPECT_EQ(ErrorReason(RenewCertificate(Authority(), old, later).status()), "BAD_CERTIFICATE");
-  const KeyPair other = *Make(authority, "lamppost://node/A");
-  EXPECT_EQ(ErrorReason(RenewCertificate(authority, {old.certificate, other.key}, later).status()),
-            "BAD_CERTIFICATE");
-}
-
 }  // namespace
 }  // namespace lamppost::security

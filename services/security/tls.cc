@@ -25,6 +25,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/security/certificate.h"
+#include "services/security/issuer.h"
 
 namespace lamppost::security {
 namespace {
@@ -130,7 +131,7 @@ absl::StatusOr<std::string> ReadTextFile(const std::string& path) {
   return text;
 }
 
-absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files) {
+absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files, std::vector<TokenHash> admin_tokens) {
   const absl::StatusOr<CertifiedKey> own = ReadCertifiedKey(files);
   if (!own.ok()) return own.status();
   const absl::StatusOr<std::string> authorities_pem = ReadTextFile(files.authorities);
@@ -145,7 +146,8 @@ absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files) {
     material.identity = *identity;
   material.not_after = ValidUntil(*own, *authorities);
   material.https = MakeHttpsContext(*own);
-  material.policy = std::make_shared<Policy>(*std::move(authorities), *std::move(access));
+  material.policy =
+      std::make_shared<Policy>(*std::move(authorities), *std::move(access), std::move(admin_tokens));
   return material;
 }
 
@@ -222,6 +224,11 @@ std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& fi
   return grpc::experimental::TlsCredentials(options);
 }
 
+std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files) {
+  if (!files.witness_authorities.empty()) files.authorities = files.witness_authorities;
+  return MakePeerCredentials(files);
+}
+
 std::shared_ptr<grpc::ChannelCredentials> MakeClientCredentials(const ClientMaterial& material,
                                                                 const std::string& token, ServerCheck check) {
   TlsChannelCredentialsOptions options;
@@ -268,17 +275,19 @@ FileWatch::FileWatch(std::vector<std::string> paths, std::vector<FileState> know
 
 FileWatch::~FileWatch() {
   {
-    absl::MutexLock lock(&mutex_);
+    const std::lock_guard lock(mutex_);
     stopping_ = true;
   }
+  stopped_.notify_one();
   thread_.join();
 }
 
 void FileWatch::Loop() {
   while (true) {
     {
-      absl::MutexLock lock(&mutex_);
-      if (mutex_.AwaitWithTimeout(absl::Condition(&stopping_), kCheckInterval)) return;
+      std::unique_lock lock(mutex_);
+      if (stopped_.wait_for(lock, absl::ToChronoMilliseconds(kCheckInterval), [this] { return stopping_; }))
+        return;
     }
     std::vector<FileState> now = ReadStates(paths_);
     if (now != known_ || !loaded_) {
@@ -294,8 +303,9 @@ namespace {
 constexpr absl::Duration kWarnBefore = absl::Hours(24 * 14);
 constexpr absl::Duration kWarnEvery = absl::Hours(24);
 
-absl::StatusOr<ServerMaterial> Read(const TlsFiles& files, const Identity& self) {
-  absl::StatusOr<ServerMaterial> material = ReadServerFiles(files);
+absl::StatusOr<ServerMaterial> Read(const TlsFiles& files, const Identity& self, const Issuer* issuer) {
+  absl::StatusOr<ServerMaterial> material =
+      ReadServerFiles(files, issuer == nullptr ? std::vector<TokenHash>() : issuer->AdminTokens());
   if (!material.ok()) return material;
   const std::optional<Identity>& named = material->identity;
   if (!named || named->kind != self.kind || (!self.name.empty() && named->name != self.name)) {
@@ -307,8 +317,10 @@ absl::StatusOr<ServerMaterial> Read(const TlsFiles& files, const Identity& self)
   return material;
 }
 
+// An Issuer watches the files that it writes.
 std::vector<std::string> PathsOf(const TlsFiles& files) {
-  std::vector<std::string> paths = {files.certificate, files.key, files.authorities};
+  std::vector<std::string> paths;
+  if (files.secret.empty()) paths = {files.certificate, files.key, files.authorities};
   if (!files.access.empty()) paths.push_back(files.access);
   return paths;
 }
@@ -317,28 +329,35 @@ std::vector<std::string> PathsOf(const TlsFiles& files) {
 
 absl::StatusOr<std::unique_ptr<ServerTls>> ServerTls::Open(const TlsFiles& files, const Identity& self) {
   std::vector<FileWatch::FileState> known = FileWatch::ReadStates(PathsOf(files));
-  const absl::StatusOr<ServerMaterial> material = Read(files, self);
+  absl::StatusOr<std::unique_ptr<Issuer>> issuer = std::unique_ptr<Issuer>();
+  if (!files.secret.empty()) issuer = Issuer::Open(files, self, absl::Now());
+  if (!issuer.ok()) return issuer.status();
+  const absl::StatusOr<ServerMaterial> material = Read(files, self, issuer->get());
   if (!material.ok()) return material.status();
-  if (files.access.empty()) {
+  if (files.access.empty() && files.secret.empty()) {
     Log(LogLevel::kWarn,
         "every user with a valid certificate has full access; restrict it with --access-file");
   }
   std::signal(SIGPIPE, SIG_IGN);
-  return std::unique_ptr<ServerTls>(new ServerTls(files, self, std::move(known), *material));
+  return std::unique_ptr<ServerTls>(
+      new ServerTls(files, self, *std::move(issuer), std::move(known), *material));
 }
 
-ServerTls::ServerTls(TlsFiles files, Identity self, std::vector<FileWatch::FileState> known,
-                     const ServerMaterial& material)
+ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issuer,
+                     std::vector<FileWatch::FileState> known, const ServerMaterial& material)
     : files_(std::move(files)),
       self_(std::move(self)),
+      issuer_(std::move(issuer)),
       server_credentials_(MakeServerCredentials(files_)),
       https_(material.https),
       gate_(material.policy),
       not_after_unix_s_(absl::ToUnixSeconds(material.not_after)) {
-  CheckExpiry();
+  CheckExpiry(absl::Now());
   watch_.emplace(PathsOf(files_), std::move(known),
-                 FileWatch::Hooks{[this] { return Reload(); }, [this] { CheckExpiry(); }});
+                 FileWatch::Hooks{[this] { return Reload(); }, [this] { Check(); }});
 }
+
+ServerTls::~ServerTls() = default;
 
 std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials() const {
   return MakePeerCredentials(files_);
@@ -346,7 +365,7 @@ std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials() const 
 
 // gRPC reloads certificate and key itself.
 bool ServerTls::Reload() {
-  const absl::StatusOr<ServerMaterial> material = Read(files_, self_);
+  const absl::StatusOr<ServerMaterial> material = Read(files_, self_, issuer_.get());
   if (!material.ok()) {
     if (material.status() == load_error_) return false;
     load_error_ = material.status();
@@ -367,8 +386,14 @@ bool ServerTls::Reload() {
   return true;
 }
 
-void ServerTls::CheckExpiry() {
+// Both steps use the same time, so that no jump of the clock can expire a certificate before its renewal.
+void ServerTls::Check() {
   const absl::Time now = absl::Now();
+  if (issuer_ != nullptr && (issuer_->Refresh(now) || !load_error_.ok())) Reload();
+  CheckExpiry(now);
+}
+
+void ServerTls::CheckExpiry(absl::Time now) {
   const bool has_expired = now >= not_after();
   gate_.SetOwnCertificateExpired(has_expired);
   const bool is_due = now >= warned_ + kWarnEvery || (has_expired && warned_ < not_after());

@@ -6,9 +6,11 @@
 #include <grpcpp/security/server_credentials.h>
 
 #include <atomic>
+#include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <thread>
@@ -27,6 +29,8 @@
 
 namespace lamppost::security {
 
+class Issuer;
+
 // The paths of a program's TLS files. Empty: not given.
 struct TlsFiles {
   std::string certificate;  // PEM: the own certificate and the chain up to an authority.
@@ -34,7 +38,14 @@ struct TlsFiles {
   std::string authorities;  // PEM: the authorities that sign the certificates of others.
   std::string access;       // See access.h.
 
-  bool empty() const { return certificate.empty() && key.empty() && authorities.empty() && access.empty(); }
+  // A server with a secret writes its certificate, key and authorities itself; see issuer.h.
+  std::string secret = {};
+  std::vector<std::string> hosts = {};   // For its certificate, besides the names of this machine.
+  std::string witness_authorities = {};  // PEM: replaces `authorities` in calls to a witness.
+
+  bool empty() const {
+    return certificate.empty() && key.empty() && authorities.empty() && access.empty() && secret.empty();
+  }
 };
 
 // The contents of a server's files.
@@ -47,7 +58,9 @@ struct ServerMaterial {
 
 // Reads and checks all files, so that errors are explained here and not by a failing handshake.
 // INVALID_ARGUMENT (TLS_FILE_UNUSABLE): the message names the file and contains no secrets.
-absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files);
+// admin_tokens: see Policy.
+absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files,
+                                               std::vector<TokenHash> admin_tokens = {});
 
 // The contents of a client's files. All of them are optional, but certificate and key belong together.
 struct ClientMaterial {
@@ -71,6 +84,8 @@ std::shared_ptr<grpc::ServerCredentials> MakeServerCredentials(const TlsFiles& f
 // authorities. The caller must check the identity of each connection (PeerIdentity). Reloads the files when
 // they change.
 std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files);
+// The same for a node that calls its witness.
+std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files);
 
 // The servers that a client accepts.
 enum class ServerCheck {
@@ -113,8 +128,10 @@ class FileWatch {
   std::vector<FileState> known_;  // Watch thread only, like the next member.
   bool loaded_ = true;            // The last result of Hooks::changed.
   const Hooks hooks_;
-  absl::Mutex mutex_;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  // Abseil's timeouts follow the wall clock. After a jump back, they would delay the next check by as much.
+  std::mutex mutex_;
+  std::condition_variable stopped_;
+  bool stopping_ = false;  // Guarded by mutex_.
   std::thread thread_;
 };
 
@@ -122,10 +139,12 @@ class FileWatch {
 class ServerTls {
  public:
   // self: the required identity of the certificate; an empty name accepts any of its kind. Errors as for
-  // ReadServerFiles, and FAILED_PRECONDITION (CERTIFICATE_OF_ANOTHER).
+  // ReadServerFiles, and FAILED_PRECONDITION (CERTIFICATE_OF_ANOTHER). With a secret, it issues and renews a
+  // certificate for `self`, which needs a name; errors then as for Issuer::Open.
   //
   // Makes the process ignore SIGPIPE, which OpenSSL raises when it writes to a closed connection.
   static absl::StatusOr<std::unique_ptr<ServerTls>> Open(const TlsFiles& files, const Identity& self);
+  ~ServerTls();
 
   const std::shared_ptr<grpc::ServerCredentials>& server_credentials() const { return server_credentials_; }
   std::shared_ptr<SSL_CTX> https() const {
@@ -140,13 +159,15 @@ class ServerTls {
   std::shared_ptr<grpc::ChannelCredentials> NewPeerCredentials() const;
 
  private:
-  ServerTls(TlsFiles files, Identity self, std::vector<FileWatch::FileState> known,
-            const ServerMaterial& material);
+  ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issuer,
+            std::vector<FileWatch::FileState> known, const ServerMaterial& material);
   bool Reload();  // False if a file is unusable.
-  void CheckExpiry();
+  void Check();
+  void CheckExpiry(absl::Time now);
 
   const TlsFiles files_;
   const Identity self_;
+  const std::unique_ptr<Issuer> issuer_;  // Null without a secret. Watch thread only.
   const std::shared_ptr<grpc::ServerCredentials> server_credentials_;
   mutable absl::Mutex mutex_;
   std::shared_ptr<SSL_CTX> https_ ABSL_GUARDED_BY(mutex_);

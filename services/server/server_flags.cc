@@ -22,6 +22,7 @@
 #include "services/common/resources.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
+#include "services/security/issuer.h"
 
 namespace lamppost {
 namespace {
@@ -67,14 +68,28 @@ absl::Status CheckListenFlags(const ServerFlags& flags, PlainText plain_text, ab
 
 absl::Status CheckTlsFlags(const ServerFlags& flags, ServerSettings* settings) {
   const security::TlsFiles& files = flags.tls;
+  const bool has_secret = !files.secret.empty();
+  if (!has_secret && !files.hosts.empty()) return UsageError("--tls-hosts needs --secret-file");
   if (files.empty()) return absl::OkStatus();
-  if (files.certificate.empty() && files.key.empty() && files.authorities.empty() && !files.access.empty())
+  const int own_files = !files.certificate.empty() + !files.key.empty() + !files.authorities.empty();
+  if (has_secret && own_files > 0) {
     return UsageError(
-        "--access-file protects gRPC and HTTP only with TLS: set --tls-cert, --tls-key and --tls-ca");
-  if (files.certificate.empty() || files.key.empty() || files.authorities.empty())
+        "--secret-file replaces --tls-cert, --tls-key and --tls-ca: use either a secret or your own "
+        "certificates");
+  }
+  if (!has_secret && own_files == 0)
+    return UsageError("--access-file protects gRPC and HTTP only with TLS: set --secret-file or --tls-cert");
+  if (!has_secret && own_files < 3)
     return UsageError("TLS needs all three of --tls-cert, --tls-key and --tls-ca");
-  if (flags.insecure)
-    return UsageError("--insecure selects plain text, but --tls-cert selects TLS: use only one of them");
+  if (flags.insecure) {
+    return UsageError(absl::StrCat("--insecure selects plain text, but ",
+                                   has_secret ? "--secret-file" : "--tls-cert",
+                                   " selects TLS: use only one of them"));
+  }
+  for (const std::string& host : files.hosts) {
+    if (!security::IsCertifiableHost(host))
+      return UsageError(absl::StrCat("--tls-hosts: '", host, "' is neither a host name nor an IP address"));
+  }
   settings->tls = files;
   return absl::OkStatus();
 }
@@ -206,8 +221,19 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
   app->option_defaults()->group("Security");
   app->add_flag("--insecure", flags->insecure, "Serve plain text on every interface");
   app->add_option(
+         "--secret-file", flags->tls.secret,
+         "Serve TLS on every interface, with a certificate that the server issues and renews from the "
+         "secret in FILE; 'lamppost secret new' creates one")
+      ->type_name("FILE");
+  app->add_option("--tls-hosts", flags->tls.hosts,
+                  "With --secret-file: add these names and addresses to the certificate, such as that of a "
+                  "load balancer")
+      ->delimiter(',')
+      ->type_name("HOST,...");
+  app->add_option(
          "--tls-cert", flags->tls.certificate,
-         "Serve TLS on every interface with this certificate (PEM), which must contain the server's identity")
+         "Serve TLS on every interface with your own certificate (PEM) instead, which must contain the "
+         "server's identity")
       ->type_name("FILE");
   app->add_option("--tls-key", flags->tls.key, "The private key of the certificate (PEM)")->type_name("FILE");
   app->add_option("--tls-ca", flags->tls.authorities,
@@ -215,7 +241,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
       ->type_name("FILE");
   app->add_option("--access-file", flags->tls.access,
                   "With TLS, or for the Redis port of a node: the roles and tokens of all users; if not "
-                  "given, every user with a valid certificate has full access")
+                  "given, the secret's admin token and every user with a valid certificate have full access")
       ->type_name("FILE");
   app->add_option(
          "--allow-origins", flags->allowed_origins,
@@ -297,6 +323,14 @@ absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, ab
   settings->memory_bytes_max = flags.memory_bytes_max > 0 ? flags.memory_bytes_max : AllowedBytes() / 2;
   settings->warnings.insert(settings->warnings.end(), flags.warnings.begin(), flags.warnings.end());
   return absl::OkStatus();
+}
+
+void PlaceIssuedFiles(const std::string& data_directory, ServerSettings* settings) {
+  if (settings->tls.secret.empty()) return;
+  // If a unit has several runtime directories, systemd separates them with colons.
+  const absl::string_view all = absl::NullSafeStringView(std::getenv("RUNTIME_DIRECTORY"));
+  const std::string first(all.substr(0, all.find(':')));
+  security::SetIssuedPaths(first.empty() ? data_directory : first, &settings->tls);
 }
 
 absl::Status UsageError(absl::string_view message) {

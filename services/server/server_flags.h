@@ -59,7 +59,7 @@ struct ServerSettings {
 enum class PlainText { kNotRequested, kRequested };
 
 // Declares --port, which is required. Separate from the other options, so that it comes first in the help.
-// image_port: the value of the option's variable in deploy/image/config.json. It applies if the address of a
+// image_port: the value of the option's variable in the Dockerfile. It applies if the address of a
 // service has overwritten that variable.
 void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags);
 // Declares all options but --port. listen_default: describes the default of --listen.
@@ -71,12 +71,16 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
 std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int argc, const char* const* argv,
                                   ServerFlags* flags);
 
-// Checks the options and fills in the settings. TLS needs all three files, and makes the server listen on
-// every interface. Plain text beyond this machine requires an explicit option. callers_can: describes the
-// access of callers in the warning about plain text, such as "read and write everything". Errors are
-// UsageErrors.
+// Checks the options and fills in the settings. TLS needs a secret or all three files, and makes the server
+// listen on every interface. Plain text beyond this machine requires an explicit option. callers_can:
+// describes the access of callers in the warning about plain text, such as "read and write everything".
+// Errors are UsageErrors.
 absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, absl::string_view callers_can,
                               ServerSettings* settings);
+
+// With a secret, selects the place of the files that the server issues: $RUNTIME_DIRECTORY, which systemd
+// sets, or else the data directory.
+void PlaceIssuedFiles(const std::string& data_directory, ServerSettings* settings);
 
 // Returns the address for the value of an option such as --listen. Errors are UsageErrors.
 absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string host, int port);

@@ -76,7 +76,8 @@ absl::StatusOr<DataFiles> ListDataFiles(const std::string& directory) {
   fs::directory_iterator entries(directory, error);
   for (; !error && entries != fs::directory_iterator(); entries.increment(error)) {
     const std::string name = entries->path().filename().string();
-    if (name == "LOCK" || name == "lost+found") continue;
+    // A server with a secret creates the folder tls before it opens its store.
+    if (name == "LOCK" || name == "lost+found" || name == "tls") continue;
     if (name == "CURRENT") {
       files.current = true;
     } else if (absl::EndsWith(name, ".log")) {

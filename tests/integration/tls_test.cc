@@ -305,7 +305,8 @@ TEST_F(Tls, ReloadsARenewedCertificateWithoutARestart) {
   };
   const std::string before = served();
   ASSERT_THAT(before, HasSubstr("BEGIN CERTIFICATE"));
-  ASSERT_OK(cli::RenewTlsDirectory(tls_.path(), absl::Hours(48), absl::Now()).status());
+  for (const char* name : {"node-A.crt", "node-A.key"}) std::filesystem::remove(tls_.Path(name));
+  ASSERT_OK(tls_.Init({"node/A=127.0.0.1"}));
   const std::string renewed = tls_.Text("node-A.crt");
   ASSERT_NE(renewed, tls_.Text("node-B.crt"));
   ASSERT_OK(WaitFor("the new certificate to be served", kPatience,
@@ -407,7 +408,7 @@ TEST_F(Tls, ExplainsInvalidFlagsAndCertificatesAtStartup) {
   EXPECT_THAT(http.err, HasSubstr("this node uses TLS: write https://"));
   const Finished https = start({"--peers", "https://127.0.0.1:1"});
   EXPECT_EQ(https.exit_code, 2);
-  EXPECT_THAT(https.err, HasSubstr("requires TLS: set --tls-cert"));
+  EXPECT_THAT(https.err, HasSubstr("requires TLS: set --secret-file or --tls-cert"));
   const Finished mismatch = start({"--tls-cert", crt, "--tls-key", tls_.Path("node-B.key"), "--tls-ca", ca});
   EXPECT_EQ(mismatch.exit_code, 1);
   EXPECT_THAT(mismatch.err, HasSubstr("the key does not belong to"));

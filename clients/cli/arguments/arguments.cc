@@ -522,6 +522,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   AddTraceVerb(app.get(), &raw->trace);
   AddScenarioVerb(app.get(), &raw->arguments.scenario);
   AddConsoleVerb(app.get(), &raw->arguments.console);
+  AddSecretVerbs(app.get(), &raw->arguments.secret);
   AddTlsVerbs(app.get(), &raw->arguments.tls);
   AddFunctionVerbs(app.get(), &raw->functions);
   AddLinkFaultVerbs(app->get_subcommand("fault"), &raw->link_fault);
@@ -723,6 +724,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"trace", Verb::kTrace},
                                                                        {"scenario", Verb::kScenario},
                                                                        {"console", Verb::kConsole},
+                                                                       {"secret", Verb::kSecret},
                                                                        {"tls", Verb::kTls}};
   Arguments arguments = std::move(raw.arguments);
   const std::vector<std::string> verbs = ParsedVerbs(app);
@@ -759,7 +761,8 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   const bool is_about_functions = IsAboutFunctions(arguments.verb);
   const absl::Status secured =
       CheckSecurity(is_about_functions ? arguments.functions.servers : arguments.nodes, &arguments.security);
-  if (!secured.ok() && arguments.verb != Verb::kTls) return UsageError(secured.message());
+  if (!secured.ok() && arguments.verb != Verb::kSecret && arguments.verb != Verb::kTls)
+    return UsageError(secured.message());
   arguments.functions.security = SecurityWords(arguments.security);
   if (arguments.verb == Verb::kFaultLink) {
     if (const absl::Status status = CheckLinkFaultArguments(&raw.link_fault); !status.ok()) {

@@ -134,6 +134,7 @@ enum class Verb {
   kTrace,
   kScenario,
   kConsole,
+  kSecret,
   kTls,
 };
 
@@ -208,6 +209,7 @@ struct Arguments {
   TraceArguments trace;           // For trace.
   ScenarioArguments scenario;     // For scenario.
   ConsoleArguments console;       // For console.
+  SecretArguments secret;         // For secret.
   TlsArguments tls;               // For tls.
   FunctionArguments functions;    // For call, functions, outcome and fault rpc.
 };

@@ -396,26 +396,18 @@ absl::StatusOr<TlsSubject> ParseSubject(const std::string& word) {
 }  // namespace
 
 void AddTlsVerbs(CLI::App* app, TlsArguments* arguments) {
-  CLI::App* tls = app->add_subcommand("tls", "Create certificates and tokens for a private cluster");
+  CLI::App* tls =
+      app->add_subcommand("tls", "Create certificates for servers without a secret, and for their users");
   tls->require_subcommand(1);
-  const auto add_days = [arguments](CLI::App* verb) {
-    verb->add_option("--days", arguments->days, "Set the validity of the certificates")
-        ->check(CLI::Range(1, 3650))
-        ->type_name("N")
-        ->capture_default_str();
-  };
   CLI::App* init =
       tls->add_subcommand("init", "Create an authority, and certificates for nodes, servers and users");
   init->add_option("DIR", arguments->directory, "The directory for the files")->required();
   init->add_option("SUBJECT", arguments->words, "The subjects of the certificates")->required();
-  add_days(init);
-  init->final_callback([arguments] { arguments->action = TlsAction::kInit; });
+  init->add_option("--days", arguments->days, "Set the validity of the certificates")
+      ->check(CLI::Range(1, 3650))
+      ->type_name("N")
+      ->capture_default_str();
   init->footer(kInitFooter);
-  CLI::App* renew = tls->add_subcommand("renew", "Renew all certificates with the existing keys");
-  renew->add_option("DIR", arguments->directory, "The directory of an earlier init")->required();
-  add_days(renew);
-  renew->final_callback([arguments] { arguments->action = TlsAction::kRenew; });
-  renew->footer("Keeps hosts and keys. Servers load their new certificates without a restart.");
 }
 
 absl::Status CheckTlsArguments(TlsArguments* arguments) {

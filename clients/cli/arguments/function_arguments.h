@@ -109,8 +109,6 @@ kv::v1::LinkFault WithEffect(kv::v1::LinkFault existing, const LinkFaultArgument
 
 // Arguments of the tls commands.
 
-enum class TlsAction { kInit, kRenew };
-
 // The subject of a certificate.
 struct TlsSubject {
   security::Identity identity;
@@ -119,11 +117,10 @@ struct TlsSubject {
 };
 
 struct TlsArguments {
-  TlsAction action = TlsAction::kInit;
   std::string directory;
-  std::vector<std::string> words;    // As typed.
-  std::vector<TlsSubject> subjects;  // For kInit.
-  int days = 365;
+  std::vector<std::string> words;  // As typed.
+  std::vector<TlsSubject> subjects;
+  int days = 3650;
 };
 
 // Adds the commands. `arguments` must outlive the app.

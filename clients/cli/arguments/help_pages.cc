@@ -19,7 +19,7 @@ struct HelpTopic {
 constexpr HelpTopic kCommandTopics[] = {
     {"Commands for keys", "put get del incr write expire persist ttl map set"},
     {"Commands for many keys", "scan du load dump import export watch"},
-    {"Commands for the cluster", "status member hand-over snapshot rescue console tls"},
+    {"Commands for the cluster", "status member hand-over snapshot rescue console secret tls"},
     {"Commands for conflicts", "explain conflicts"},
     {"Commands for experiments", "trace scenario fault"},
     {"Commands for functions", "call calls functions outcome"},
@@ -59,6 +59,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"snapshot", "snapshot save backup.snap"},
     {"rescue", "rescue data-A/damaged-1 rescued.jsonl\nrescue --all data-A rescued.jsonl"},
     {"console", "console --open"},
+    {"secret", "secret new\nsecret witness cluster.secret\nsecret user access app read,write"},
     {"tls", "tls init tls node/A=10.0.0.1 user/alice=read,write"},
     {"explain", "explain greeting"},
     {"conflicts", "conflicts --open\nconflicts resolve greeting --keep loser"},

@@ -82,4 +82,38 @@ std::vector<std::string> SecurityWords(const SecurityArguments& arguments) {
   return words;
 }
 
+void AddSecretVerbs(CLI::App* app, SecretArguments* arguments) {
+  using Action = SecretArguments::Action;
+  CLI::App* secret =
+      app->add_subcommand("secret", "Create the secret of a cluster, and the tokens of its users");
+  secret->require_subcommand(1);
+  const auto add = [&](const char* name, Action action, const char* description) {
+    return secret->add_subcommand(name, description)->final_callback([arguments, action] {
+      arguments->action = action;
+    });
+  };
+  add("new", Action::kNew, "Print a new secret for the --secret-file of all nodes");
+  for (CLI::App* verb : {add("witness", Action::kWitness,
+                             "Print the secret for the witness, which gives no access to the nodes"),
+                         add("token", Action::kToken, "Print the admin's token, for --token-file"),
+                         add("authority", Action::kAuthority,
+                             "Print the certificate that clients must trust, for --tls-ca")}) {
+    verb->add_option("FILE", arguments->file, "The secret file, or - for stdin")->required();
+  }
+  CLI::App* user = add("user", Action::kUser, "Add a user to an access file, and print the user's new token");
+  const auto error_of = [](const absl::Status& status) { return std::string(status.message()); };
+  user->add_option("FILE", arguments->file, "The --access-file of the servers; created if it is missing")
+      ->required()
+      ->check([](const std::string& path) -> std::string {
+        return path == "-" ? "cannot be -, because the command updates it; name a file" : "";
+      });
+  user->add_option("NAME", arguments->user, "The user's name")
+      ->required()
+      ->check([=](const std::string& name) { return error_of(security::CheckIdentityName(name)); });
+  user->add_option("ROLES", arguments->roles,
+                   "Any of read, write, admin, call:METHOD and call:*, with commas")
+      ->required()
+      ->check([=](const std::string& roles) { return error_of(security::Roles::Parse(roles).status()); });
+}
+
 }  // namespace lamppost::cli

@@ -38,6 +38,19 @@ absl::StatusOr<std::string> ReadToken(const SecurityArguments& arguments);
 // Returns the command-line options that make another command connect with the same security settings.
 std::vector<std::string> SecurityWords(const SecurityArguments& arguments);
 
+// Arguments of the secret commands.
+struct SecretArguments {
+  enum class Action { kNew, kWitness, kToken, kAuthority, kUser };
+
+  Action action = Action::kNew;
+  std::string file;  // The secret file; for kUser, the access file.
+  std::string user;  // For kUser, like the next member.
+  std::string roles;
+};
+
+// Adds the commands. `arguments` must outlive the app.
+void AddSecretVerbs(CLI::App* app, SecretArguments* arguments);
+
 }  // namespace lamppost::cli
 
 #endif  // LAMPPOST_CLIENTS_CLI_SECURITY_ARGUMENTS_H_

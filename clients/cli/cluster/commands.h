@@ -12,6 +12,7 @@ int RunHandOver(Context* context);
 int RunFaultLink(Context* context);
 int RunSnapshot(Context* context);
 int RunRescue(Context* context);
+int RunSecret(Context* context);
 int RunTls(Context* context);
 
 }  // namespace lamppost::cli

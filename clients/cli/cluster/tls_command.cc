@@ -1,4 +1,4 @@
-// The tls commands.
+// The tls command.
 #include "clients/cli/cluster/tls_command.h"
 
 #include <fcntl.h>
@@ -15,7 +15,6 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
@@ -33,9 +32,7 @@ int RunTls(Context* context) {
   const TlsArguments& arguments = context->arguments().tls;
   const absl::Duration valid_for = absl::Hours(24) * arguments.days;
   const absl::StatusOr<std::vector<std::string>> made =
-      arguments.action == TlsAction::kInit
-          ? InitTlsDirectory(arguments.directory, arguments.subjects, valid_for, absl::Now())
-          : RenewTlsDirectory(arguments.directory, valid_for, absl::Now());
+      InitTlsDirectory(arguments.directory, arguments.subjects, valid_for, absl::Now());
   if (!made.ok()) return context->Report(made.status());
   if (context->arguments().format == OutputFormat::kJson) {
     *context->io().out << Line({{"made", *made}}) << "\n";
@@ -96,7 +93,7 @@ absl::StatusOr<KeyPair> ReadPair(const std::string& stem) {
   return KeyPair{*std::move(certificate), *std::move(key)};
 }
 
-// Creates and renews the files of a directory, and records their paths.
+// Creates the files of a directory, and records their paths.
 class TlsFileWriter {
  public:
   TlsFileWriter(std::string directory, absl::Time now) : directory_(std::move(directory)), now_(now) {}
@@ -127,20 +124,7 @@ class TlsFileWriter {
     if (!pair.ok()) return pair.status();
     if (absl::Status status = Store(StemOf(directory_, subject.identity), *pair); !status.ok()) return status;
     if (subject.identity.kind != Identity::Kind::kUser) return absl::OkStatus();
-    return AddUser(subject);
-  }
-
-  absl::Status Renew(const std::string& stem, absl::Duration valid_for) {
-    const absl::StatusOr<KeyPair> old = ReadPair(stem);
-    if (!old.ok()) return old.status();
-    const auto renewed = security::RenewCertificate(authority_, *old, ValidFor(valid_for));
-    if (!renewed.ok()) return renewed.status();
-    const std::string path = stem + ".crt";
-    if (absl::Status status = WriteFile(path + ".new", *renewed, O_TRUNC, kPublic); !status.ok())
-      return status;
-    if (rename((path + ".new").c_str(), path.c_str()) != 0) return NotWritten(path);
-    made_.push_back(path);
-    return absl::OkStatus();
+    return StoreToken(subject);
   }
 
   std::vector<std::string> made() && { return std::move(made_); }
@@ -159,24 +143,14 @@ class TlsFileWriter {
     return status.ok() ? WriteNew(stem + ".crt", pair.certificate, kPublic) : status;
   }
 
-  absl::Status AddUser(const TlsSubject& subject) {
-    const absl::StatusOr<std::string> token = security::MakeToken();
+  absl::Status StoreToken(const TlsSubject& subject) {
+    const std::string access = directory_ + "/access";
+    const bool is_new = !std::filesystem::exists(access);
+    const absl::StatusOr<std::string> token = AddUser(access, subject.identity.name, subject.roles);
     if (!token.ok()) return token.status();
-    absl::Status status = WriteNew(StemOf(directory_, subject.identity) + ".token", *token + "\n", kSecret);
-    if (!status.ok()) return status;
-    const std::string path = directory_ + "/access";
-    const bool is_new = !std::filesystem::exists(path);
-    absl::string_view before = is_new ? "# name roles token's hash\n" : "";
-    if (!is_new) {  // After manual edits, the last line may lack a newline.
-      const absl::StatusOr<std::string> text = security::ReadTextFile(path);
-      if (!text.ok()) return text.status();
-      if (!text->empty() && text->back() != '\n') before = "\n";
-    }
-    status = WriteFile(path,
-                       absl::StrCat(before, subject.identity.name, " ", subject.roles, " ",
-                                    security::TokenHash::Of(*token).Text(), "\n"),
-                       O_APPEND, kPublic);
-    if (status.ok() && is_new) made_.push_back(path);
+    const absl::Status status =
+        WriteNew(StemOf(directory_, subject.identity) + ".token", *token + "\n", kSecret);
+    if (is_new) made_.push_back(access);
     return status;
   }
 
@@ -186,26 +160,30 @@ class TlsFileWriter {
   std::vector<std::string> made_;
 };
 
-// Returns TLS_FILE_EXISTS if the subject has files, or if the access list already contains the user.
-absl::Status CheckIsNew(const std::string& directory, const TlsSubject& subject) {
-  const auto exists = [](const std::string& path) {
-    return MakeError(absl::StatusCode::kAlreadyExists, reasons::kTlsFileExists,
-                     absl::StrCat(path, " already exists"));
-  };
-  for (const char* ending : {".crt", ".key", ".token"}) {
-    const std::string path = StemOf(directory, subject.identity) + ending;
-    if (std::filesystem::exists(path)) return exists(path);
-  }
-  const std::string access = directory + "/access";
-  if (subject.identity.kind != Identity::Kind::kUser || !std::filesystem::exists(access))
-    return absl::OkStatus();
-  const auto text = security::ReadTextFile(access);
+absl::Status ExistsAlready(absl::string_view what) {
+  return MakeError(absl::StatusCode::kAlreadyExists, reasons::kTlsFileExists,
+                   absl::StrCat(what, " already exists"));
+}
+
+// Returns the text of the access file, or TLS_FILE_EXISTS if it lists the user.
+absl::StatusOr<std::string> ReadAccessWithout(const std::string& path, const std::string& user) {
+  if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::string();
+  const auto text = security::ReadTextFile(path);
   if (!text.ok()) return text.status();
   const auto list = security::AccessList::Parse(*text);
-  if (!list.ok()) return WithMessage(list.status(), absl::StrCat(access, ": ", list.status().message()));
-  return list->FindByName(subject.identity.name) == nullptr
-             ? absl::OkStatus()
-             : exists(absl::StrCat(subject.identity.Text(), " in ", access));
+  if (!list.ok()) return WithMessage(list.status(), absl::StrCat(path, ": ", list.status().message()));
+  if (list->FindByName(user) != nullptr) return ExistsAlready(absl::StrCat("user ", user, " in ", path));
+  return text;
+}
+
+// Returns TLS_FILE_EXISTS if the subject has files, or if the access list already contains the user.
+absl::Status CheckIsNew(const std::string& directory, const TlsSubject& subject) {
+  for (const char* ending : {".crt", ".key", ".token"}) {
+    const std::string path = StemOf(directory, subject.identity) + ending;
+    if (std::filesystem::exists(path)) return ExistsAlready(path);
+  }
+  if (subject.identity.kind != Identity::Kind::kUser) return absl::OkStatus();
+  return ReadAccessWithout(directory + "/access", subject.identity.name).status();
 }
 
 }  // namespace
@@ -225,34 +203,18 @@ absl::StatusOr<std::vector<std::string>> InitTlsDirectory(const std::string& dir
   return std::move(writer).made();
 }
 
-absl::StatusOr<std::vector<std::string>> RenewTlsDirectory(const std::string& directory,
-                                                           absl::Duration valid_for, absl::Time now) {
-  std::vector<std::string> stems;
-  std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator(directory, error)) {
-    const std::string name = entry.path().filename().string();
-    absl::string_view stem = name;
-    if (name != "ca.crt" && absl::ConsumeSuffix(&stem, ".crt"))
-      stems.push_back(absl::StrCat(directory, "/", stem));
-  }
-  if (error) {
-    return InvalidInput(reasons::kTlsFileUnusable,
-                        absl::StrCat("cannot read ", directory, ": ", error.message()));
-  }
-  std::sort(stems.begin(), stems.end());
-  // Checked here, because OpenAuthority would create a new authority.
-  if (!std::filesystem::exists(directory + "/ca.key")) {
-    return InvalidInput(
-        reasons::kTlsFileUnusable,
-        absl::StrCat(directory,
-                     "/ca.key does not exist; only the original authority can renew certificates"));
-  }
-  TlsFileWriter writer(directory, now);
-  if (absl::Status status = writer.OpenAuthority(); !status.ok()) return status;
-  for (const std::string& stem : stems) {
-    if (absl::Status status = writer.Renew(stem, valid_for); !status.ok()) return status;
-  }
-  return std::move(writer).made();
+absl::StatusOr<std::string> AddUser(const std::string& access_file, const std::string& name,
+                                    const std::string& roles) {
+  const absl::StatusOr<std::string> text = ReadAccessWithout(access_file, name);
+  if (!text.ok()) return text.status();
+  const absl::StatusOr<std::string> token = security::MakeToken();
+  if (!token.ok()) return token.status();
+  // After manual edits, the last line may lack a newline.
+  const char* const before = text->empty() ? "# name roles token's hash\n" : text->back() == '\n' ? "" : "\n";
+  const std::string line =
+      absl::StrCat(before, name, " ", roles, " ", security::TokenHash::Of(*token).Text(), "\n");
+  if (absl::Status status = WriteFile(access_file, line, O_APPEND, kPublic); !status.ok()) return status;
+  return token;
 }
 
 }  // namespace lamppost::cli

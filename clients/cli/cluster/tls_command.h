@@ -24,10 +24,10 @@ absl::StatusOr<std::vector<std::string>> InitTlsDirectory(const std::string& dir
                                                           const std::vector<TlsSubject>& subjects,
                                                           absl::Duration valid_for, absl::Time now);
 
-// Renews the certificates of all subjects, with the same keys and hosts. Replaces each file atomically.
-// Returns the paths of the renewed files.
-absl::StatusOr<std::vector<std::string>> RenewTlsDirectory(const std::string& directory,
-                                                           absl::Duration valid_for, absl::Time now);
+// Appends a user with a new token to an access file, which may be missing, and returns the token.
+// ALREADY_EXISTS (TLS_FILE_EXISTS) if the file lists that user. REQUIRES: the name and the roles are valid.
+absl::StatusOr<std::string> AddUser(const std::string& access_file, const std::string& name,
+                                    const std::string& roles);
 
 }  // namespace lamppost::cli
 

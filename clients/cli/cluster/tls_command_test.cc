@@ -103,27 +103,6 @@ TEST_F(TlsDirectoryTest, AddsAMissingNewlineToTheAccessList) {
   EXPECT_THAT(Text("access"), ::testing::StartsWith("ops admin\nbob read sha256:"));
 }
 
-TEST_F(TlsDirectoryTest, RenewsCertificatesAndKeepsKeys) {
-  ASSERT_TRUE(Init({"node/A=10.0.0.1", "user/ops=admin"}).ok());
-  const auto before = AllTexts();
-  const auto renewed = RenewTlsDirectory(directory_, kYear, kNow + kYear / 2);
-  ASSERT_TRUE(renewed.ok()) << renewed.status();
-  EXPECT_THAT(*renewed, ElementsAre(Path("node-A.crt"), Path("user-ops.crt")));
-  const auto after = AllTexts();
-  EXPECT_EQ(after.size(), before.size());
-  for (const auto& [name, text] : before) {
-    EXPECT_EQ(after.at(name) != text, name == "node-A.crt" || name == "user-ops.crt") << name;
-  }
-  EXPECT_EQ(security::ReadServerFiles(Files("node-A"))->not_after, kNow + kYear / 2 + kYear);
-}
-
-TEST_F(TlsDirectoryTest, RenewalFailsWithoutCertificates) {
-  EXPECT_EQ(ErrorReason(RenewTlsDirectory("/nowhere", kYear, kNow).status()), "TLS_FILE_UNUSABLE");
-  std::filesystem::create_directory(directory_);
-  EXPECT_EQ(ErrorReason(RenewTlsDirectory(directory_, kYear, kNow).status()), "TLS_FILE_UNUSABLE");
-  EXPECT_TRUE(AllTexts().empty());
-}
-
 TEST(TlsArgumentsTest, RejectsInvalidAndDuplicateSubjects) {
   for (const char* word :
        {"A=10.0.0.1", "node/A", "node/A=", "user/x=root", "thing/A=h", "node/=h", "node/A B=h"}) {

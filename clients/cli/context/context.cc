@@ -94,7 +94,9 @@ client::ClientOptions Context::MakeOptions() {
 
 absl::Status Context::OpenSecurity() {
   const SecurityArguments& security = arguments_.security;
-  if (security.transport == Transport::kPlainText || arguments_.verb == Verb::kTls) return absl::OkStatus();
+  if (security.transport == Transport::kPlainText || arguments_.verb == Verb::kSecret ||
+      arguments_.verb == Verb::kTls)
+    return absl::OkStatus();
   const absl::StatusOr<security::ClientMaterial> material = security::ReadClientFiles(security.files);
   if (!material.ok()) return material.status();
   const absl::StatusOr<std::string> token = ReadToken(security);

@@ -22,6 +22,7 @@
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/monitoring/backup_metrics.h"
 #include "services/kv/server/peer_file.h"
+#include "services/security/secret.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
 #include "services/storage/data_directory.h"
@@ -230,7 +231,12 @@ bool MayBeWitness(const Settings& settings) {
   return settings.peers.empty() && !settings.witness;
 }
 
-bool HasServerCertificate(const Settings& settings) {
+// Whether the node has a witness's secret, or a server's certificate. Neither gives access to any node.
+bool HasCredentialsOfWitness(const Settings& settings) {
+  if (!settings.tls.secret.empty()) {
+    const absl::StatusOr<security::Secrets> secrets = security::ReadSecretFile(settings.tls.secret);
+    return secrets.ok() && secrets->front().is_for_witness();
+  }
   const absl::StatusOr<security::ServerMaterial> material = security::ReadServerFiles(settings.tls);
   return material.ok() && material->identity && material->identity->kind == security::Identity::Kind::kServer;
 }
@@ -330,11 +336,10 @@ absl::Status Node::OpenTls() {
     token_gate_ = *std::move(gate);
   }
   if (settings_.tls.empty()) return absl::OkStatus();
+  using Kind = security::Identity::Kind;
+  const bool is_witness = MayBeWitness(settings_) && HasCredentialsOfWitness(settings_);
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
-      security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kNode, settings_.node_id});
-  // A witness needs no access to any node, and a server's certificate gives none.
-  if (!tls.ok() && MayBeWitness(settings_) && HasServerCertificate(settings_))
-    tls = security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, settings_.node_id});
+      security::ServerTls::Open(settings_.tls, {is_witness ? Kind::kServer : Kind::kNode, settings_.node_id});
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   return absl::OkStatus();
@@ -450,7 +455,8 @@ absl::Status Node::Serve() {
                                                       limits, node_context_.get(), driver_->data().store(),
                                                       snapshot_calls_.get(), faults_.get(), traces_.get());
   links_ = std::make_unique<PeerLinks>(node_context_.get(), peer_credentials);
-  if (settings_.witness) CreateWitnessLink(peer_credentials);
+  if (settings_.witness)
+    CreateWitnessLink(tls_ == nullptr ? nullptr : security::MakeWitnessCredentials(settings_.tls));
   ServerOptions options;
   if (tls_ != nullptr) {
     options.tls = tls_.get();

@@ -16,6 +16,7 @@
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/server.h"
 #include "services/kv/redis/session/limits.h"
+#include "services/security/secret.h"
 
 namespace lamppost::kv {
 namespace {
@@ -213,7 +214,7 @@ absl::Status CheckSchemes(absl::string_view flag, const std::vector<Address>& no
   for (const Address& peer : nodes) {
     if (settings.tls.empty() && peer.scheme == AddressScheme::kHttps) {
       return UsageError(absl::StrCat(flag, ": ", peer.Url(Transport::kTls),
-                                     " requires TLS: set --tls-cert, --tls-key and --tls-ca"));
+                                     " requires TLS: set --secret-file or --tls-cert"));
     }
     if (!settings.tls.empty() && peer.scheme == AddressScheme::kHttp) {
       return UsageError(absl::StrCat(flag, ": ", peer.Url(Transport::kPlainText),
@@ -363,8 +364,9 @@ absl::Status CheckIsPair(const Settings& settings) {
                                    settings.peers.size(), " nodes: list only the two members"));
   }
   std::error_code error;
-  const bool has_store = std::filesystem::directory_iterator(settings.data_directory, error) !=
-                         std::filesystem::directory_iterator();
+  const bool has_store = std::ranges::any_of(
+      std::filesystem::directory_iterator(settings.data_directory, error),
+      [](const auto& entry) { return entry.path().filename() != security::kIssuedFolder; });
   if (!settings.peers.empty() || has_store) return absl::OkStatus();
   return UsageError("--redis-witness needs exactly two members: name the other node with --peers");
 }
@@ -395,14 +397,15 @@ absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& setti
   return UsageError(absl::StrCat("--access-file protects only the Redis port without TLS, but ",
                                  flags.server.listen.empty() ? "a peer on another host" : "--listen",
                                  " opens ", address.HostPort(),
-                                 " with full access for everyone: set --tls-cert, --tls-key and --tls-ca, or "
+                                 " with full access for everyone: set --secret-file or --tls-cert, or "
                                  "block that port for clients and add --insecure"));
 }
 
 absl::StatusOr<Settings> Check(Flags flags) {
   Settings settings;
   security::TlsFiles& files = flags.server.tls;
-  if (flags.redis_port >= 0 && files.certificate.empty() && files.key.empty() && files.authorities.empty())
+  if (flags.redis_port >= 0 && files.certificate.empty() && files.key.empty() && files.authorities.empty() &&
+      files.secret.empty())
     settings.redis_access_file = std::exchange(files.access, "");
   if (absl::Status status = CheckNodeId(flags.id); !status.ok())
     return UsageError(absl::StrCat("--id: ", status.message()));
@@ -423,6 +426,9 @@ absl::StatusOr<Settings> Check(Flags flags) {
   settings.backup_directory = flags.backup_dir;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
+  PlaceIssuedFiles(settings.data_directory, &settings);
+  // The list may name this node, and the node cannot tell by which entry.
+  for (const Address& peer : settings.peers) settings.tls.hosts.push_back(peer.host);
   if (absl::Status witness = TakeWitness(flags, &settings); !witness.ok()) return witness;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";

@@ -104,8 +104,10 @@ RpcServer::~RpcServer() {
 
 absl::Status RpcServer::OpenTls() {
   if (settings_.tls.empty()) return absl::OkStatus();
+  // A team's own certificate may have any name, so that all servers of a fleet can share it.
+  const std::string name = settings_.tls.secret.empty() ? "" : settings_.node_id;
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
-      security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, ""});
+      security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, name});
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   return absl::OkStatus();

@@ -125,6 +125,7 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
   settings.functions_directory = flags.functions_dir;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory("lamppost-rpc.data") : flags.data_dir;
+  PlaceIssuedFiles(settings.data_directory, &settings);
   settings.counter_directory =
       flags.counter_dir.empty() ? absl::StrCat(settings.data_directory, "/counters") : flags.counter_dir;
   settings.requests_max = flags.requests_max;

@@ -31,14 +31,17 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   if (reason == reasons::kConditionFailed) return absl::AbortedError("has a newer record");
   if (reason == reasons::kPlainText) return Unfit("uses TLS, but this node does not; use TLS at all three");
   if (absl::IsUnauthenticated(error) || absl::IsPermissionDenied(error)) {
-    return Unfit(absl::StrCat("denies access to this node (", reason,
-                              "); give it the nodes' authority as --tls-ca, and no --peers"));
+    return Unfit(absl::StrCat(
+        "denies access to this node (", reason,
+        "); give it the output of 'lamppost secret witness' or the nodes' authority, and no --peers"));
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
   // The name of a host can contain "ssl", too.
   if (!CauseOfUnavailability(error.message()) &&
       absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
-    return Unfit("fails the TLS handshake; give it a valid certificate of the nodes' authority");
+    return Unfit(
+        "fails the TLS handshake; give it the output of 'lamppost secret witness', or a valid certificate of "
+        "the nodes' authority");
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
     return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
   return Unfit("is not a lamppost-kv; set --redis-witness to the --port of one");
