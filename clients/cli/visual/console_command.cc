@@ -441,6 +441,8 @@ int RunConsole(Context* context) {
     failure.hint = "choose another address, such as --listen localhost:8081";
     return context->Report(failure);
   }
+  // Browsers refuse the addresses that stand for every interface.
+  if (listen->host == "0.0.0.0" || listen->host == "::") listen->host = "localhost";
   const std::string url = absl::StrCat("http://", listen->HostPort(), "/#");
   std::unique_ptr<BrowserTicket> ticket;
   if (context->arguments().console.opens_browser) {
