@@ -40,25 +40,44 @@ uint64_t EstimateElementBytes(const std::string& key, const Collection& collecti
   return elements == 0 ? 0 : bytes * collection.size() / elements;
 }
 
-// Returns where a page can begin. Several names of a map, set or sorted set may share this order key.
-std::string PageStartOf(Value::Kind kind, absl::string_view name) {
+// The part of a collection that a Get selects.
+struct PageRange {
+  Order order = Order::kNatural;
+  std::string start;  // An order key.
+  size_t elements_max = SIZE_MAX;
+};
+
+// Returns where a page can begin. In the natural order, several names of a map, set or sorted set may share
+// this order key.
+std::string PageStartOf(Value::Kind kind, Order order, const Collection::Element& element) {
+  if (order == Order::kByScore) return ScoreKey(element.score(), element.name());
   const bool is_ordered_by_name = kind == Value::Kind::kList || kind == Value::Kind::kStream;
-  return is_ordered_by_name ? std::string(name) : PositionKey(PositionOf(name));
+  return is_ordered_by_name ? std::string(element.name()) : PositionKey(PositionOf(element.name()));
 }
 
-// A page token is the kind of the collection, and the result of PageStartOf.
-absl::StatusOr<std::string> StartOfPage(const v1::GetRequest& request, Value::Kind kind) {
-  if (request.page_token().empty()) return "";
+// A page token is the kind of the collection, the order, and the result of PageStartOf.
+absl::StatusOr<PageRange> RangeOfPage(const v1::GetRequest& request, Value::Kind kind) {
+  PageRange range;
+  if (request.by_score() && kind == Value::Kind::kSortedSet) range.order = Order::kByScore;
+  if (request.page_size() > 0) range.elements_max = request.page_size();
+  if (request.page_token().empty()) return range;
+  const auto invalid = [] {
+    return InvalidInput(
+        reasons::kPageTokenInvalid,
+        "the page token does not belong to this Get; pass next_page_token, the same by_score, "
+        "and no fields");
+  };
   std::string token;
   if (!request.fields().empty() || !absl::WebSafeBase64Unescape(request.page_token(), &token) ||
-      token.size() < 2 || token[0] < static_cast<char>(Value::Kind::kMap) ||
+      token.size() < 3 || token[0] < static_cast<char>(Value::Kind::kMap) ||
       token[0] > static_cast<char>(Value::Kind::kStream)) {
-    return InvalidInput(reasons::kPageTokenInvalid,
-                        "the page token does not belong to this Get; pass next_page_token, and no fields");
+    return invalid();
   }
   const auto paged = static_cast<Value::Kind>(token[0]);
   if (paged != kind) return WrongType(request.key(), kind, absl::StrCat("a ", NameOf(paged)));
-  return token.substr(1);
+  if (token[1] != static_cast<char>(range.order)) return invalid();
+  range.start = token.substr(2);
+  return range;
 }
 
 void AddField(Value::Kind kind, absl::string_view name, const Value& value, v1::Value* message) {
@@ -75,31 +94,37 @@ void AddElement(Value::Kind kind, absl::string_view name, const Value& value, v1
 
 // Returns the token of the next page. A page ends before it exceeds its size, so that it stays within the
 // default limit of gRPC clients.
-std::string WalkPage(const Collection& collection, const std::string& start,
+std::string WalkPage(const Collection& collection, const PageRange& range,
                      absl::FunctionRef<void(absl::string_view name, const Value&)> add) {
   const Value::Kind kind = collection.kind();
   std::string token;
   std::string previous;
+  size_t elements = 0;
   size_t bytes = 0;
-  collection.Walk(Order::kNatural, {start, ""}, Direction::kForward, [&](const Collection::Element& element) {
-    const Value value = element.value();
-    std::string place = PageStartOf(kind, element.name());
-    bytes += kBytesForAnElement + element.name().size() + value.bytes.size();
-    if (bytes > Collection::kPageBytes && !previous.empty() && place != previous) {
-      token = absl::WebSafeBase64Escape(static_cast<char>(kind) + place);
-      return false;
-    }
-    previous = std::move(place);
-    add(element.name(), value);
-    return true;
-  });
+  collection.Walk(range.order, {range.start, ""}, Direction::kForward,
+                  [&](const Collection::Element& element) {
+                    const Value value = range.order == Order::kByScore
+                                            ? Value{Value::Kind::kText, ScoreText(element.score())}
+                                            : element.value();
+                    std::string place = PageStartOf(kind, range.order, element);
+                    bytes += kBytesForAnElement + element.name().size() + value.bytes.size();
+                    const bool is_full = ++elements > range.elements_max || bytes > Collection::kPageBytes;
+                    if (is_full && !previous.empty() && place != previous) {
+                      token = absl::WebSafeBase64Escape(
+                          std::string{static_cast<char>(kind), static_cast<char>(range.order)} + place);
+                      return false;
+                    }
+                    previous = std::move(place);
+                    add(element.name(), value);
+                    return true;
+                  });
   return token;
 }
 
-void ReadElements(const Collection& collection, const std::string& start, v1::GetResponse* response) {
+void ReadElements(const Collection& collection, const PageRange& range, v1::GetResponse* response) {
   v1::Elements* const elements = response->mutable_elements();
   elements->set_type(TypeOf(collection.kind()));
-  response->set_next_page_token(WalkPage(collection, start, [&](absl::string_view name, const Value& value) {
+  response->set_next_page_token(WalkPage(collection, range, [&](absl::string_view name, const Value& value) {
     AddElement(collection.kind(), name, value, elements);
   }));
   if (collection.kind() != Value::Kind::kStream) return;
@@ -108,14 +133,14 @@ void ReadElements(const Collection& collection, const std::string& start, v1::Ge
   elements->mutable_stream()->set_entries_added(collection.stream().entries_added);
 }
 
-void ReadFields(const Collection& collection, const v1::GetRequest& request, const std::string& start,
+void ReadFields(const Collection& collection, const v1::GetRequest& request, const PageRange& range,
                 v1::GetResponse* response) {
   v1::Value* const message = response->mutable_value();
   ToProto(collection.kind(), "", message);
   const auto add = [&](absl::string_view name, const Value& value) {
     AddField(collection.kind(), name, value, message);
   };
-  if (request.fields().empty()) response->set_next_page_token(WalkPage(collection, start, add));
+  if (request.fields().empty()) response->set_next_page_token(WalkPage(collection, range, add));
   for (const absl::string_view name :
        std::set<absl::string_view>(request.fields().begin(), request.fields().end())) {
     if (const std::optional<Value> value = collection.Find(name)) add(name, *value);
@@ -171,18 +196,18 @@ absl::Status ReadCollection(const StoreReader& snapshot, const v1::GetRequest& r
   Transaction transaction(&snapshot, nullptr, /*now_unix_ms=*/0);
   const std::optional<Value::Kind> kind = transaction.KindOf(request.key());
   if (!kind) return transaction.status();
-  const absl::StatusOr<std::string> start = StartOfPage(request, *kind);
-  if (!start.ok()) return start.status();
+  const absl::StatusOr<PageRange> range = RangeOfPage(request, *kind);
+  if (!range.ok()) return range.status();
   const bool selects_fields = !request.fields().empty();
   if (selects_fields && !HasFields(*kind)) return WrongType(request.key(), *kind, "a map or a set");
   const Collection& collection = *transaction.Open(request.key(), *kind);
   response->set_found(true);
   response->set_size(collection.size());
   if (selects_fields || (HasFields(*kind) && !request.as_elements())) {
-    ReadFields(collection, request, *start, response);
+    ReadFields(collection, request, *range, response);
   } else {
     ToProto({*kind, ""}, collection.size(), response->mutable_value());
-    if (request.as_elements()) ReadElements(collection, *start, response);
+    if (request.as_elements()) ReadElements(collection, *range, response);
   }
   return transaction.status();
 }

@@ -138,6 +138,41 @@ TEST_F(CollectionCallsTest, PagesOfAnyNodeHaveEachLoadedElementOnce) {
   }
 }
 
+TEST_F(CollectionCallsTest, APageHasAtMostPageSizeElements) {
+  for (const std::string type : kCollectionTypes) {
+    Load(type, 1, 6, 0);
+    auto request = FromText<v1::GetRequest>(absl::StrCat("key: '", type, "' as_elements: true page_size: 2"));
+    std::vector<int> sizes;
+    do {
+      const v1::GetResponse page = *Get(request);
+      sizes.push_back(page.elements().elements_size());
+      request.set_page_token(page.next_page_token());
+    } while (!request.page_token().empty());
+    EXPECT_EQ(sizes, (std::vector<int>{2, 2, 1})) << type;
+  }
+}
+
+TEST_F(CollectionCallsTest, PagesByScoreOrderEqualScoresByMember) {
+  ASSERT_EQ(Write(R"(load { key: 'z' elements { type: VALUE_TYPE_SORTED_SET
+                       elements { name: 'a' value { text: '10' } } elements { name: 'c' value { text: '2.5' } }
+                       elements { name: 'b' value { text: '2.5' } } elements { name: '' value { text: '2.5' } }
+                       elements { name: 'd' value { text: '-inf' } } } })"),
+            "");
+  auto request = FromText<v1::GetRequest>("key: 'z' as_elements: true by_score: true page_size: 1");
+  v1::GetRequest unordered = request;
+  unordered.set_by_score(false);
+  unordered.set_page_token(Get(request)->next_page_token());
+  EXPECT_EQ(ErrorReason(Get(unordered).status()), "PAGE_TOKEN_INVALID");
+  std::string shown;
+  do {
+    const v1::GetResponse page = *Get(request);
+    for (const v1::Element& element : page.elements().elements())
+      absl::StrAppend(&shown, element.name(), "=", element.value().text(), " ");
+    request.set_page_token(page.next_page_token());
+  } while (!request.page_token().empty());
+  EXPECT_EQ(shown, "d=-inf =2.5 b=2.5 c=2.5 a=10 ");
+}
+
 TEST_F(CollectionCallsTest, GetReturnsPagesAndFieldsOfAMap) {
   Load("map", 1, 4, 400'000);
   const v1::GetResponse first = *Get("key: 'map'");
