@@ -2,10 +2,12 @@
 import { newRequestId } from './backend.js';
 import { button, byId, card, chip, hint, make, pager, row, searchInput, table } from './elements.js';
 import { answering, bytesOf, countOf, enumWord, numberOf, shortened, timeLeftOf, timeOf, versionOf } from './state.js';
-import { editableOf, joined, parseEdited, readableOf, typeOf } from './values.js';
+import { editableOf, joined, parseEdited, readableOf, tableOfElements, typeOf } from './values.js';
 
 const DELIMITERS = '/:';
 const PAGE_ROWS = 50;
+const PAGE_ELEMENTS = 100;
+const ELEMENT_LENGTH_MAX = 2000; // In characters.
 const SCAN_ROWS = 1000;
 const TIMEOUT_MS = 30_000;
 
@@ -68,7 +70,8 @@ export class KeysView {
   #prefix = '';
   #first = 0; // The first row on the screen.
   #listing; // Undefined until the next refresh, if it is out of date.
-  #chosen; // {key, entry, text, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
+  // {key, entry, text, elements, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
+  #chosen;
 
   constructor(page) {
     this.#page = page;
@@ -130,6 +133,19 @@ export class KeysView {
     const { value, nextPageToken } = chosen.entry;
     chosen.text = value && !value.collection && readableOf(value);
     chosen.isEditable = !value?.collection && !nextPageToken;
+    if (value?.collection) await this.#readElements(chosen, [{ first: 0 }]);
+  }
+
+  // Shows one page of a list, a sorted set or a stream. `starts` has {first, pageToken} for all pages up to that one.
+  async #readElements(chosen, starts) {
+    const { first, pageToken } = starts.at(-1);
+    const request = { key: chosen.key, asElements: true, byScore: true, pageSize: PAGE_ELEMENTS, pageToken };
+    const { nextPageToken, elements, ...entry } = await this.#call('Get', request);
+    // The key has been deleted or replaced in the meantime.
+    if (!elements || elements.type !== chosen.entry.value.collection.type) return this.#choose(chosen.key);
+    const { headings, rows } = tableOfElements(elements, first);
+    const next = nextPageToken && { first: first + rows.length, pageToken: nextPageToken };
+    Object.assign(chosen, { entry, elements: { headings, rows, starts, next } });
   }
 
   // Adds the next page of the chosen map or set.
@@ -253,7 +269,7 @@ export class KeysView {
         {},
         facts.map(([name, fact]) => [make('dt', {}, name), make('dd', {}, fact)]),
       ),
-      value.collection && hint('A Redis client can read and change the elements.'),
+      this.#chosen.elements && this.#elements(),
       draft === undefined
         ? !value.collection && make('pre', { id: 'key-value', tabindex: 0 }, text)
         : make('textarea', {
@@ -267,6 +283,28 @@ export class KeysView {
       nextPageToken && row(button('key-more', 'Show more', () => this.#page.attempt(() => this.#readMore()))),
       !state.isReadOnly && row(this.#actions()),
     );
+  }
+
+  #elements() {
+    const chosen = this.#chosen;
+    const { headings, rows, starts, next } = chosen.elements;
+    const { first } = starts.at(-1);
+    const move = (id, text, to) =>
+      button(id, text, () => this.#page.attempt(() => this.#readElements(chosen, to)), { disabled: !to });
+    const cellOf = (text) => make('td', {}, shortened(text, ELEMENT_LENGTH_MAX));
+    return [
+      table(
+        'key-elements',
+        headings,
+        rows.map((texts) => make('tr', {}, texts.map(cellOf))),
+      ),
+      (first > 0 || Boolean(next)) &&
+        row(
+          make('small', { id: 'element-range' }, `${numberOf(first + 1)}–${numberOf(first + rows.length)}`),
+          move('previous-elements', 'Previous', first > 0 && starts.slice(0, -1)),
+          move('next-elements', 'Next', next && [...starts, next]),
+        ),
+    ];
   }
 
   #actions() {

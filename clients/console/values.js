@@ -65,3 +65,42 @@ export function parseEdited(text, before) {
   const fields = Object.entries(json).map(([name, field]) => [name, isText(field) ? { text: field } : field]);
   return { map: { fields: Object.fromEntries(fields) } };
 }
+
+const bytesOfBase64 = (base64 = '') => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
+
+// Returns UTF-8 as it is, and other bytes as "bytes AP8=".
+function wordOf(bytes) {
+  try {
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
+  } catch {
+    return `bytes ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))}`;
+  }
+}
+
+// An entry of a stream has its fields and values in turn, each after its length as a varint.
+function fieldsOfEntry(bytes) {
+  const words = [];
+  for (let at = 0; at < bytes.length; ) {
+    let length = 0;
+    for (let factor = 1, hasMore = true; hasMore && at < bytes.length; factor *= 128) {
+      hasMore = bytes[at] >= 128;
+      length += (bytes[at++] % 128) * factor;
+    }
+    words.push(wordOf(bytes.subarray(at, at + length)));
+    at += length;
+  }
+  return words.flatMap((word, i) => (i % 2 === 1 ? [`${words[i - 1]}=${word}`] : []));
+}
+
+// Returns {headings, rows} for a page of a list, a sorted set or a stream. A row has a text for each heading. `first`
+// is the index of the page's first element.
+export function tableOfElements({ type, elements = [] }, first) {
+  const nameOf = ({ name }) => wordOf(bytesOfBase64(name));
+  const valueOf = ({ value }) => value.text ?? wordOf(bytesOfBase64(value.data));
+  const [headings, rowOf] = {
+    list: [['Index', 'Value'], (element, i) => [String(first + i), valueOf(element)]],
+    'sorted set': [['Score', 'Member'], (element) => [valueOf(element), nameOf(element)]],
+    stream: [['Id', 'Fields'], (element) => [nameOf(element), fieldsOfEntry(bytesOfBase64(element.value.data)).join('\n')]],
+  }[enumWord(type)];
+  return { headings, rows: elements.map(rowOf) };
+}

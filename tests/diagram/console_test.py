@@ -112,13 +112,32 @@ class KeysTest(WithConsole):
         reader.click("#view-Keys")
         reader.sees("#listing", "jobslist of 2.*largemap of 2")
         reader.click("#open-jobs")
-        reader.sees("#key-details", "Typelist.*Elements2.*Redis client")
+        reader.sees("#key-details", "Typelist.*Elements2IndexValue0a1b")
         fields = "Object.keys(JSON.parse(document.getElementById('key-value')?.textContent ?? '{}')).length"
         reader.click("#open-large")
         reader.until(fields, lambda count: count == 1)
         reader.click("#key-more")
         reader.until(fields, lambda count: count == 2)
         reader.until("document.querySelector('#key-edit, #key-more') === null")
+
+    def test_pages_through_a_sorted_set_and_shows_a_stream(self):
+        reader = self.open("AB")
+        lines = [{"key": "scores", "type": "sorted set", "elements": [[f"é{i}", str(-i)] for i in range(250)]},
+                 {"key": "events", "type": "stream",
+                  "elements": [["1-1", "long", "x" * 300, "bytes", {"data": "/w=="}], ["2-0", MARKUP, ""]]}]
+        self.cluster.nodes["A"].cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in lines))
+        reader.click("#view-Keys")
+        reader.click("#open-scores")
+        reader.sees("#key-elements tbody", "^-249é249-248é248.*-150é150$")
+        reader.look("sorted-set")
+        for button, elements in ("next", "^-149é149.*é50$"), ("next", "^-49é49.*0é0$"), ("previous", "^-149é149"):
+            reader.click(f"#{button}-elements")
+            reader.sees("#key-elements tbody", elements)
+        reader.sees("#element-range", "^101–200$")
+        reader.click("#open-events")
+        reader.sees("#key-elements tbody", f"^1-1long=x{{300}}\nbytes=bytes /w==2-0{re.escape(MARKUP)}=$")
+        reader.look("stream")
+        self.assertEqual(reader.page.value("document.querySelectorAll('img, #next-elements').length"), 0)
 
     def test_edits_and_deletes(self):
         reader = self.open("AB")

@@ -41,8 +41,18 @@ class CopyTest(ServerTest):
         self.assertEqual(differing_keys(contents(self.connect(restored)), expected), [])
 
     def check_shown(self, node):
-        self.assertEqual(node.cli("get", "small:list"), "(list, 5 elements)\n")
-        self.assertEqual(node.json("get", "large:zset")["collection"], {"type": "sorted set", "size": LARGE})
+        self.assertEqual(node.cli("get", "small:list"), "a\nb\n\\xff\n\nb\n")
+        self.assertEqual(node.cli("get", "small:list", "--limit", 2, "-o", "raw"), "a\nb\n")
+        self.assertEqual(node.cli("get", "small:zset"), "a     -inf\n\\xff  0.1\n      1e+100\n")
+        self.assertEqual(node.cli("get", "small:stream"), "1-1  f=\\xff f=\n")
+        self.assertEqual(node.json("get", "small:stream")["elements"], [["1-1", "f", {"data": "/w=="}, "f", ""]])
+        self.assertEqual(node.json("get", "empty-stream")["elements"], [])
+        self.assertEqual(node.cli("get", "large:list", "--limit", LARGE - 1).encode().splitlines(),
+                         node.call("LRANGE", "large:list", 0, -2))
+        scores = node.json("get", "large:zset")
+        self.assertEqual(scores["collection"], {"type": "sorted set", "size": LARGE})
+        self.assertEqual([word.encode() for element in scores["elements"] for word in element],
+                         node.call("ZRANGE", "large:zset", 0, -1, "WITHSCORES"))
         self.assertEqual(len(node.cli("map", "get", "large:hash").splitlines()), LARGE)
         self.assertEqual(len(node.json("get", "large:set", "--ttl", "9h")["set"]), LARGE)
         self.assertRegex(node.cli("scan", "large:"), rf"\nlarge:hash +\(map, {LARGE} elements\) ")
@@ -66,7 +76,7 @@ class CopyTest(ServerTest):
     def test_commands_on_fields_refuse_a_sorted_set(self):
         node = self.start_node()
         node.call("ZADD", "k", 1, "m")
-        self.assert_refused(node, "map get k", "read the sorted set over the Redis port")
+        self.assert_refused(node, "map get k", "read it with get")
         self.assert_refused(node, "explain k --field m", "WRONG_TYPE")
 
     def assert_refused(self, node, command, error):

@@ -195,7 +195,7 @@ struct RawArguments {
   bool count = false;
   bool reverse = false;
   bool every_node = false;
-  uint64_t limit = 0;
+  uint64_t limit = 0;  // 0: not given.
   RawFunctionArguments functions;
   RawLinkFaultArguments link_fault;
   RawTraceArguments trace;
@@ -324,6 +324,9 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   AddWriteOptions(put, raw);
   CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
   AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
+  get->add_option("--limit", raw->limit, "Print only the first N elements of a list, sorted set or stream")
+      ->check(CLI::PositiveNumber)
+      ->type_name("N");
   AddSessionOption(get, raw);
   AddDeleteVerb(app, raw);
   CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
@@ -685,7 +688,7 @@ absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
   return absl::OkStatus();
 }
 
-ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
+ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb) {
   static const auto* const kCommands = new std::map<std::string, Verb>{{"put", Verb::kPut},
                                                                        {"get", Verb::kGet},
                                                                        {"del", Verb::kDelete},
@@ -792,7 +795,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
     arguments.prefix = arguments.conflicts.key;
   }
   if (raw.one_key && arguments.prefix.empty()) return UsageError("watch --key needs the key as PREFIX");
-  if (limited) arguments.limit = raw.limit;
+  if (raw.limit > 0) arguments.limit = raw.limit;
   if (const auto status = CheckStreamArguments(arguments); !status.ok()) return UsageError(status.message());
   ParsedArguments parsed;
   parsed.arguments = std::move(arguments);
@@ -820,11 +823,8 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
   const CLI::App* verb = app->get_subcommands()[0];
   if (verb->get_name() == "help") return Help(raw.help_topic);
   if (verb->get_name() == "completion") return Completion(raw.shell);
-  const bool has_limit =
-      verb->get_name() == "scan" || verb->get_name() == "watch" || verb->get_name() == "du";
-  const bool limited = has_limit && verb->count("--limit") > 0;
   const std::string name = verb->get_name();
-  return Check(*app, std::move(raw), name, limited);
+  return Check(*app, std::move(raw), name);
 }
 
 }  // namespace lamppost::cli

@@ -37,7 +37,7 @@ struct HelpExamples {
 constexpr HelpExamples kHelpExamples[] = {
     {"", "put greeting hello\n--node 127.0.0.1:8001 get greeting\nstatus\nhelp put"},
     {"put", "put greeting hello\nput session/7 @session.json --ttl 30m"},
-    {"get", "get greeting"},
+    {"get", "get greeting\nget jobs --limit 10"},
     {"del", "del greeting\ndel --prefix tmp/"},
     {"incr", "incr visits\nincr stock/7 -1"},
     {"write", "write batch.jsonl"},
@@ -102,7 +102,7 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"put --if-version", {"cas"}},
       {"get --ttl", {"getex"}},
       {"expire", {"pexpire", "expireat", "touch"}},
-      {"get", {"read", "cat", "exists", "mget"}},
+      {"get", {"read", "cat", "exists", "mget", "lrange", "zrange", "xrange"}},
       {"del", {"delete", "rm", "remove", "unset", "unlink", "erase"}},
       {"incr", {"increment", "incrby", "inc"}},
       {"incr KEY -1", {"decr", "decrby", "decrement"}},

@@ -14,19 +14,6 @@
 namespace lamppost::cli {
 namespace {
 
-Json ElementJson(kv::v1::ValueType type, const kv::v1::Element& element) {
-  if (type == kv::v1::VALUE_TYPE_LIST) return WordJson(element.value());
-  if (type == kv::v1::VALUE_TYPE_SET) return WordJson(TextOrData(element.name()));
-  Json words = Json::array({WordJson(TextOrData(element.name()))});
-  if (type == kv::v1::VALUE_TYPE_STREAM) {
-    for (const absl::string_view word : kv::redis::DecodeStreamEntry(element.value().data()))
-      words.push_back(WordJson(TextOrData(word)));
-  } else {
-    words.push_back(WordJson(element.value()));
-  }
-  return words;
-}
-
 bool ParseBytes(const Json& json, std::string* bytes) {
   kv::v1::Value value;
   if (!ParseWord(json, &value)) return false;
@@ -103,6 +90,26 @@ bool ParseWord(const Json& json, kv::v1::Value* value) {
   const auto data = json.find("data");
   return data != json.end() && json.size() == 1 && data->is_string() &&
          absl::Base64Unescape(data->get<std::string>(), value->mutable_data());
+}
+
+std::vector<kv::v1::Value> ElementWords(kv::v1::ValueType type, const kv::v1::Element& element) {
+  if (type == kv::v1::VALUE_TYPE_LIST) return {element.value()};
+  std::vector<kv::v1::Value> words = {TextOrData(element.name())};
+  if (type == kv::v1::VALUE_TYPE_STREAM) {
+    for (const absl::string_view word : kv::redis::DecodeStreamEntry(element.value().data()))
+      words.push_back(TextOrData(word));
+  } else if (type != kv::v1::VALUE_TYPE_SET) {
+    words.push_back(element.value());
+  }
+  return words;
+}
+
+Json ElementJson(kv::v1::ValueType type, const kv::v1::Element& element) {
+  if (type == kv::v1::VALUE_TYPE_LIST) return WordJson(element.value());
+  if (type == kv::v1::VALUE_TYPE_SET) return WordJson(TextOrData(element.name()));
+  Json words = Json::array();
+  for (const kv::v1::Value& word : ElementWords(type, element)) words.push_back(WordJson(word));
+  return words;
 }
 
 Json LoadJson(const kv::v1::LoadOperation& load) {

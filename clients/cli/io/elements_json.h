@@ -1,4 +1,4 @@
-// The elements of a collection in a line of `dump` and `load`. Pure.
+// The elements of a collection in a line of `dump` and `load`, and in the output of `get`. Pure.
 //
 // | "type"     | each of its "elements"       |
 // | list       | VALUE                        |
@@ -10,6 +10,9 @@
 // Each of these words is a string, or {"data": base64}. A stream also has its counters in "stream".
 #ifndef LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
 #define LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
+
+#include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
@@ -29,6 +32,10 @@ kv::v1::Value TextOrData(absl::string_view bytes);
 Json WordJson(const kv::v1::Value& value);
 // The inverse of WordJson. Returns false for other JSON.
 bool ParseWord(const Json& json, kv::v1::Value* value);
+
+// Return the words of an element as in the table above, and their JSON.
+std::vector<kv::v1::Value> ElementWords(kv::v1::ValueType type, const kv::v1::Element& element);
+Json ElementJson(kv::v1::ValueType type, const kv::v1::Element& element);
 
 // Returns the whole line, with its key and its absolute expiry, but without a condition.
 Json LoadJson(const kv::v1::LoadOperation& load);

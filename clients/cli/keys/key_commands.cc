@@ -22,6 +22,7 @@
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/io/version_text.h"
 #include "clients/cli/keys/commands.h"
+#include "clients/cli/keys/element_printer.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -65,9 +66,8 @@ int ReportIncrement(Context* context, const client::Result<kv::v1::IncrementResp
 }
 
 // Reads and renews the key in one call. Returns the result as that of a Get.
-client::Result<kv::v1::GetResponse> GetAndRenew(Context* context) {
+client::Result<kv::v1::GetResponse> GetAndRenew(Context* context, client::Client* client) {
   const Arguments& arguments = context->arguments();
-  const auto client = context->MakeClient();
   const auto renewed = client->GetAndExpire(arguments.key, *arguments.ttl_ms, {context->RemainingMs()});
   // Only Get returns the pages of a large map or set.
   if (renewed.response.value().has_collection()) return client->Get(arguments.key, {context->RemainingMs()});
@@ -79,6 +79,49 @@ client::Result<kv::v1::GetResponse> GetAndRenew(Context* context) {
   if (renewed.response.has_expires_at()) *response.mutable_expires_at() = renewed.response.expires_at();
   return {renewed.status, renewed.outcome,  renewed.request_id,
           renewed.node,   renewed.attempts, std::move(response)};
+}
+
+Json GetJson(const std::string& key, const client::Result<kv::v1::GetResponse>& result) {
+  const kv::v1::GetResponse& response = result.response;
+  Json object = {{"key", key}, {"found", response.found()}};
+  AddValue(response.value(), &object);
+  object["version"] = response.has_version() ? TimestampJson(response.version()) : Json(nullptr);
+  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+  object["clock"] = response.clock().counter();
+  object["node"] = result.node;
+  return object;
+}
+
+int ReportGet(Context* context, const client::Result<kv::v1::GetResponse>& result) {
+  if (!result.ok()) return context->Report(FailureOf(result));
+  context->Print(FormatGet(context->arguments().key, result, context->arguments().format));
+  return ReportIfMissing(context, result.response);
+}
+
+// Reads a list, a sorted set or a stream. A key that is deleted between two pages ends the output.
+int GetElements(Context* context, client::Client* client) {
+  const Arguments& arguments = context->arguments();
+  const uint64_t limit = arguments.limit.value_or(UINT64_MAX);
+  kv::v1::GetRequest request;
+  request.set_key(arguments.key);
+  request.set_as_elements(true);
+  request.set_by_score(true);
+  const auto read_page = [&](uint64_t elements_max) {
+    request.set_page_size(static_cast<uint32_t>(std::min<uint64_t>(elements_max, UINT32_MAX)));
+    return client->GetPage(request, {context->RemainingMs()});
+  };
+  client::Result<kv::v1::GetResponse> page = read_page(limit);
+  if (!page.ok() || !page.response.has_elements()) return ReportGet(context, page);
+  ElementPrinter printer(context->io(), arguments.format, GetJson(arguments.key, page));
+  printer.Add(page.response.elements());
+  while (printer.count() < limit && !page.response.next_page_token().empty() && context->io().out->good()) {
+    request.set_page_token(page.response.next_page_token());
+    page = read_page(limit - printer.count());
+    if (!page.ok()) return context->Report(FailureOf(page));
+    printer.Add(page.response.elements());
+  }
+  printer.Finish();
+  return kExitDone;
 }
 
 absl::Status AtLine(const LineReader& lines, const absl::Status& cause) {
@@ -186,11 +229,11 @@ int RunTtl(Context* context) {
 
 int RunGet(Context* context) {
   const Arguments& arguments = context->arguments();
-  const auto result = arguments.ttl_ms ? GetAndRenew(context)
-                                       : context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
-  if (!result.ok()) return context->Report(FailureOf(result));
-  context->Print(FormatGet(arguments.key, result, arguments.format));
-  return ReportIfMissing(context, result.response);
+  const auto client = context->MakeClient();
+  const auto result = arguments.ttl_ms ? GetAndRenew(context, client.get())
+                                       : client->Get(arguments.key, {context->RemainingMs()});
+  return result.response.value().has_collection() ? GetElements(context, client.get())
+                                                  : ReportGet(context, result);
 }
 
 namespace {
@@ -381,15 +424,7 @@ std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteRes
 std::string FormatGet(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
                       OutputFormat format) {
   const kv::v1::GetResponse& response = result.response;
-  if (format == OutputFormat::kJson) {
-    Json object = {{"key", key}, {"found", response.found()}};
-    AddValue(response.value(), &object);
-    object["version"] = response.has_version() ? TimestampJson(response.version()) : Json(nullptr);
-    if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
-    object["clock"] = response.clock().counter();
-    object["node"] = result.node;
-    return absl::StrCat(Line(object), "\n");
-  }
+  if (format == OutputFormat::kJson) return Line(GetJson(key, result)) + "\n";
   if (!response.found()) return "";
   return format == OutputFormat::kRaw ? RawValue(response.value()) : ShownValue(response.value()) + "\n";
 }
@@ -540,14 +575,10 @@ int GetFields(Context* context, kv::v1::Value::KindCase kind) {
   if (!result.ok()) return context->Report(FailureOf(result));
   const kv::v1::Value& value = result.response.value();
   if (result.response.found() && value.kind_case() != kind) {
-    const std::string advice =
-        value.has_collection()
-            ? absl::StrCat("read the ", TypeName(value.collection().type()), " over the Redis port")
-            : "read it with get";
     return context->Report(
         MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
                   absl::StrCat("the value of ", arguments.key, " is not a ",
-                               kind == kv::v1::Value::kMap ? "map" : "set", "; ", advice)));
+                               kind == kv::v1::Value::kMap ? "map" : "set", "; read it with get")));
   }
   std::ostream& out = *context->io().out;
   if (arguments.format == OutputFormat::kJson) {
