@@ -35,6 +35,7 @@ int RunVerb(Context* context) {
                                             {Verb::kGet, RunGet},
                                             {Verb::kScan, RunScan},
                                             {Verb::kDiskUsage, RunDiskUsage},
+                                            {Verb::kHealth, RunHealth},
                                             {Verb::kStatus, RunStatus},
                                             {Verb::kLoad, RunLoad},
                                             {Verb::kDump, RunDump},

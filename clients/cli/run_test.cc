@@ -116,6 +116,17 @@ TEST_F(RunTest, ReportsTheStatusOfASingleNodeOrAllNodes) {
   EXPECT_EQ(Run({"--node", DeadNode() + "," + DeadNode(), "status"}), 3);
 }
 
+TEST_F(RunTest, HealthTellsADeadNodeFromAMistakeOfTheCaller) {
+  EXPECT_EQ(Run({"health"}), 0) << out_;
+  EXPECT_THAT(out_, StartsWith("Served and safe: A serves as the only node"));
+  EXPECT_EQ(Run({"--node", DeadNode(), "health", "--wait", "300ms"}), 9);
+  EXPECT_THAT(out_, StartsWith("Not served: no node answers ("));
+  node_.service().RefuseNext(MakeError(absl::StatusCode::kUnauthenticated, "TOKEN_INVALID", "unknown token"));
+  EXPECT_EQ(Run({"health", "--wait", "1h"}), 3);
+  EXPECT_THAT(err_, HasSubstr("unknown token"));
+  EXPECT_EQ(Run({"health", "--wait", "soon"}), 2);
+}
+
 TEST_F(RunTest, ExitsWithCodeThreeAfterADefiniteFailure) {
   EXPECT_EQ(Run({"--node", DeadNode(), "--timeout", "300ms", "put", "x", "1"}), 3);
   EXPECT_THAT(err_, StartsWith("lamppost: failed: UNAVAILABLE/NOT_CONNECTED: "));

@@ -147,6 +147,10 @@ export class Backend {
     // The other nodes have answered before the silent one timed out. They may have lost it since.
     if (answered.some((node) => node.error)) await this.#readNodes();
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
+    state.verdict = await this.#post(
+      'verdict',
+      state.nodes.map(({ address, error, status }) => (error ? { address, error } : { address, status })),
+    );
     if (timeline) await this.#followData(timeline);
     state.hasSession = Boolean(this.#saved.session);
     state.unixMs = Date.now();

@@ -3,7 +3,7 @@ import { Backend } from './backend.js';
 import { ConflictsView } from './conflicts.js';
 import { byId } from './elements.js';
 import { FunctionsView } from './functions.js';
-import { judgeHealth } from './health.js';
+import { headlineOf } from './health.js';
 import { KeysView } from './keys.js';
 import { OverviewView } from './overview.js';
 import { Page, TIMELINE } from './page.js';
@@ -18,7 +18,7 @@ const { lessons, allowsFaults } = await backend.open().catch((error) => {
   throw error;
 });
 const page = new Page(backend);
-page.judge = judgeHealth;
+page.judge = headlineOf;
 page.views.push(new OverviewView(page), new KeysView(page), new ConflictsView(page), new FunctionsView(page));
 page.saved.view ??= allowsFaults ? TIMELINE : page.views[0].name;
 await page.refresh();

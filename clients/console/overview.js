@@ -1,19 +1,9 @@
 // The view for operators: the members, charts of the last 15 minutes, and the latest events.
 import { chart } from './chart.js';
 import { badge, card, chip, hint, make, table, tintOf } from './elements.js';
-import { healthOfMember, judgeHealth, lagMsOf, membersOf, toneOf } from './health.js';
+import { healthOfMember, healthOfWitness, lagMsOf, membersOf } from './health.js';
 import { MoreNumbers } from './operations.js';
-import {
-  answering,
-  bytesOf,
-  describeRedis,
-  describeWitness,
-  durationOf,
-  enumWord,
-  listOf,
-  numberOf,
-  timeOf,
-} from './state.js';
+import { answering, bytesOf, describeRedis, durationOf, enumWord, listOf, numberOf, timeOf } from './state.js';
 
 const INTERVAL_MS = 2500;
 const SAMPLES_MAX = 180;
@@ -102,14 +92,14 @@ export class OverviewView {
   }
 
   render() {
-    const [, ...findings] = judgeHealth(this.#page.state).findings;
+    const [, ...findings] = this.#page.state.verdict.findings; // The headline has the first one.
     return [
       findings.length > 0 &&
         make(
           'ul',
           { id: 'findings' },
-          findings.map(({ tone, what, advice }) =>
-            make('li', { class: `finding ${tone}` }, make('b', {}, what), ' ', advice),
+          findings.map(({ text, advice }) =>
+            make('li', { class: 'finding warning' }, make('b', {}, `Also, ${text}.`), ' ', advice),
           ),
         ),
       this.#members(),
@@ -135,18 +125,17 @@ export class OverviewView {
   #members() {
     const { state } = this.#page;
     const hasRedis = answering(state).some(({ status }) => status.redis);
-    const hasWitness = answering(state).some(({ status }) => status.redis?.witness);
+    const witness = healthOfWitness(state);
+    const healthCell = ({ tone, word, detail }) => make('td', {}, badge(tone, word), ' ', make('small', {}, detail));
     const memberRow = (node) => {
-      const { word, detail } = healthOfMember(state, node);
       const status = !node.error && node.status;
       const fact = (text, isBad) => make('td', { class: isBad ? 'number bad' : 'number' }, status ? text : '–');
       return make(
         'tr',
         { id: `member-${node.id}` },
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
-        make('td', {}, badge(toneOf(word), word), ' ', make('small', {}, detail)),
+        healthCell(healthOfMember(state, node)),
         hasRedis && make('td', { class: 'redis' }, describeRedis(status) ?? '–'),
-        hasWitness && make('td', { class: 'redis' }, describeWitness(state, status) ?? '–'),
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
@@ -155,11 +144,19 @@ export class OverviewView {
         fact(status.version),
       );
     };
-    const redisHeadings = [hasRedis && 'Redis', hasWitness && 'Witness'].filter(Boolean);
-    const headings = ['Node', 'State', ...redisHeadings, 'Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
+    const witnessRow = () =>
+      make(
+        'tr',
+        { id: 'witness' },
+        make('th', { scope: 'row' }, 'Witness ', make('small', {}, witness.url)),
+        healthCell(witness),
+        make('td', { class: 'redis' }, witness.record ?? '–'),
+      );
+    const numberHeadings = ['Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
+    const headings = ['Node', 'State', ...(hasRedis ? ['Redis'] : []), ...numberHeadings];
     return card(
       'Members',
-      table('members', headings, membersOf(state).map(memberRow)),
+      table('members', headings, membersOf(state).map(memberRow), witness && witnessRow()),
       this.#formerMembers.length > 0 && hint(`Removed from the cluster: ${listOf(this.#formerMembers)}.`),
     );
   }

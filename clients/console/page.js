@@ -3,7 +3,6 @@ import { ClusterView } from './cluster.js';
 import { DataTab } from './data.js';
 import { DiagramView } from './diagram.js';
 import { badge, button, byId, make, remembered, show } from './elements.js';
-import { toneOf } from './health.js';
 import { Lessons } from './lessons.js';
 import { agree, describeAgreement, isStale, isWrite, numberOf, withWholeVerb } from './state.js';
 
@@ -20,8 +19,8 @@ export class Page {
   saved = remembered('page', { view: undefined, tab: 'Data', pinned: [], call: undefined });
   // The views besides the timeline. A view is like a tab, and may also have a `count` and a function `open()`.
   views = [];
-  // Returns the headline for a state, as judgeHealth in health.js does. The word may be missing.
-  judge = (state) => ({ findings: [{ tone: agree(state) ? 'good' : 'warning', what: describeAgreement(state) }] });
+  // Returns the headline for a state: {tone, word, what, advice}. The word and the advice may be missing.
+  judge = (state) => ({ tone: agree(state) ? 'good' : 'warning', what: describeAgreement(state) });
   #refreshed = Promise.resolve();
 
   // backend: an object with the functions run, read, draw and prepare of backend.js.
@@ -108,7 +107,7 @@ export class Page {
   rewind(checkpoint) {}
 
   showFailure(error) {
-    this.#showHeadline({ findings: [{ tone: 'bad', what: error.message }] });
+    this.#showHeadline({ tone: 'bad', what: error.message });
     document.body.classList.add('disconnected');
   }
 
@@ -142,9 +141,9 @@ export class Page {
     show(byId('tab'), this.tab.render());
   }
 
-  #showHeadline({ word, findings: [{ tone, what, advice }] }) {
+  #showHeadline({ tone, word, what, advice }) {
     byId('headline').className = `finding ${tone}`;
-    show(byId('headline'), word && [badge(toneOf(word), word), ' '], make('b', {}, what), advice && ` ${advice}`);
+    show(byId('headline'), word && [badge(tone, word), ' '], make('b', {}, what), advice && ` ${advice}`);
   }
 
   async #run(command) {

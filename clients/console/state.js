@@ -1,6 +1,7 @@
 // Answers questions about the state of a cluster, and describes it in words. No side effects.
 //
-// A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}.
+// A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}. That of a real cluster also
+// has a `verdict`, as `lamppost health -o json` prints it.
 // A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has
 // no value.
 // A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of docs/api.md.
@@ -198,24 +199,9 @@ export function describeRedis({ redis }) {
   if (!redis) return undefined;
   const { mode, primary, epoch = 0, inSync = [], otherModeMembers = [] } = redis;
   if (otherModeMembers.length > 0) return `independent; the mode differs at ${listOf(otherModeMembers)}`;
-  if (mode !== 'primary') return mode;
+  if (mode !== 'REDIS_MODE_PRIMARY') return 'independent';
   const start = primary ? `primary ${primary}` : 'no primary';
-  return inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
-}
-
-// Whether both nodes answer, and agree that their witness would let either of them serve without the other.
-export function isProtected(state) {
-  const views = state.nodes.map(({ error, status }) => !error && status.redis?.witness);
-  return views.length === 2 && views.every((witness) => witness && !witness.problem);
-}
-
-// Says what the node knows of its witness. Undefined if neither the node nor its peer has one.
-export function describeWitness(state, { redis }) {
-  if (!redis?.witness) return undefined;
-  const { url, answers, named = [], forced } = redis.witness;
-  if (!url) return 'unprotected: none at this node';
-  const record = answers ? `names ${listOf(named) || 'no node'}` : 'is unavailable';
-  return `${isProtected(state) ? 'protected' : 'unprotected'}: the witness ${record}${forced ? '; forced' : ''}`;
+  return primary && inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
 }
 
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.

@@ -229,11 +229,7 @@ Mappings:
 
         # Two nodes also serve without their witness, so a wrong URL would otherwise show only when a node fails.
         await_witness() {
-          local deadline=$((SECONDS + 60))
-          until [[ $(lamppost --node "127.0.0.1:$PORT" --output json status) == *'"problem":""'* ]]; do
-            ((SECONDS < deadline)) || { lamppost --node "127.0.0.1:$PORT" status; exit 1; }
-            sleep 1
-          done
+          lamppost --node "127.0.0.1:$PORT" health --wait 1m
         }
 
         start_rpc() {

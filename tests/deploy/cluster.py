@@ -93,7 +93,7 @@ class Cluster:
 
     def status(self, node):
         code, out = self.command([node], ["status", "-o", "json", "--timeout", "2s"])
-        return json.loads(out) if code == 0 else None
+        return json.loads(out) if code in (0, 8, 9) else None  # The codes of the three verdicts.
 
     def await_converged(self, limit_s=60):
         def converged():

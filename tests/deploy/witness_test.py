@@ -84,7 +84,7 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):
             pair.await_protection()
-            self.assertRegex(pair.operate("Stop a node"), r"(?m)^witness .*\bprotected")
+            self.assertRegex(pair.operate("Stop a node"), "Served and safe: .*the witness lets either go on alone")
             self.assertEqual(pair.redis(other, "INCR orders"), [str(count)])
             pair.host(lost).power_off()
             try:

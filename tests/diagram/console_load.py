@@ -89,7 +89,7 @@ def measure(cluster, load, seconds):
 def open_page(cluster, browser):
     console, address = cluster.start_console()
     page = Page(browser, address)
-    Reader(page).sees("#headline", "in sync")
+    Reader(page).sees("#headline", "^Served and safe")
     return console, page
 
 

@@ -16,6 +16,8 @@ import unittest
 sys.path.insert(0, os.getcwd())
 from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
 from tests.diagram.reader import Cluster, Reader, read_lessons  # noqa: E402
+from tests.redis.servers import RedisNode, make_primary  # noqa: E402
+from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
@@ -28,7 +30,7 @@ class WithConsole(unittest.TestCase):
         self.console, address = self.cluster.start_console(*flags)
         reader = Reader(Page(self.browser, address))
         self.addCleanup(reader.check_log)
-        reader.sees("#headline", "^in sync")
+        reader.sees("#headline", "^Served and safe")
         return reader
 
     def load(self, node, pairs):
@@ -46,30 +48,30 @@ class OverviewTest(WithConsole):
         self.load("A", [("x", "1")])
         reader.sees("#chart-requests strong", "[1-9]")
         self.cluster.nodes["B"].kill()
-        reader.sees("#headline", "^unreachable B is down: .* start it again")
+        reader.sees("#headline", "^Served, but not safe B is down or cut off; A serves. Start B again")
         reader.sees("#member-A", "in sync")
         reader.sees("#member-B", "unreachable")
         reader.sees("#events", r"\d\d:\d\d:\d\dApeer B is unreachable.*Bthe node has started")
         reader.look("killed")
         self.cluster.nodes["B"].start()
-        reader.sees("#headline", "^in sync")
+        reader.sees("#headline", "^Served and safe")
         reader.sees("#events", "peer B is back")
 
     def test_tells_a_cut_link_from_a_full_disk(self):
         reader = self.open()
         reader.click("#view-Overview")
         self.cluster.run("fault", "cut", "A", "C")
-        reader.sees("#headline", "^unreachable The link between A and C is cut: both run.* B relays.*fault clear")
+        reader.sees("#headline", "^Served, but not safe A and C do not reach each other.*fault clear")
         reader.sees("#member-B", "in sync")
         reader.look("cut")
         self.cluster.run("fault", "cut", "B", "C")
-        reader.sees("#members", "unreachable from A and B")
-        reader.sees("#member-A", "in sync")
+        reader.sees("#members", "serves cut off from A and B")
+        reader.sees("#headline", "C is cut off from A and B")
         self.cluster.run("fault", "clear")
         self.cluster.nodes["B"].stop()
         self.cluster.nodes["B"].options += ["--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2]
         self.cluster.nodes["B"].start()
-        reader.sees("#headline", "^in sync The disk of B is nearly full: .* Enlarge")
+        reader.sees("#headline", "^Served and safe .*however, the disk of B is nearly full .* Enlarge")
         reader.sees("#member-B", "⚠")
         reader.look("disk")
 
@@ -80,9 +82,47 @@ class OverviewTest(WithConsole):
         reader.page.wait_until(
             "B is never behind",
             lambda: self.load("A", [("x", "1")]) or reader.sees("#headline"),
-            lambda text: text.startswith("behind B is behind by"),
+            lambda text: text.startswith("Served, but not safe B is behind by"),
             40,
         )
+
+
+class WitnessTest(unittest.TestCase):
+    def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
+        witness = self.enterContext(Node("W"))
+        start(witness)
+        options = "--enable-faults", "--redis-witness", f"http://{witness.address}"
+        a, b = self.enterContext(cluster("AB", *options, kind=RedisNode))
+        make_primary(a, [a, b])
+        console = self.enterContext(subprocess.Popen(
+            [PROGRAMS.cli, "--node", a.address, "console", "--listen", f"127.0.0.1:{reserve_port()}"],
+            stdout=subprocess.PIPE, text=True))
+        self.addCleanup(console.kill)
+        reader = Reader(Page(self.enterContext(Browser(find_chromium())), console.stdout.readline().split()[1]))
+        self.addCleanup(reader.check_log)
+        reader.click("#view-Overview")
+        reader.sees("#headline.good", "^Served and safe A serves, B is in sync, and the witness")
+        reader.sees("#witness", f"{witness.address}answers lets either node go on alone")
+        reader.sees("#member-B", "primary A, epoch")
+        reader.look("witness")
+
+        a.cli("fault", "cut", "A", "B")
+        reader.sees("#headline", "A and B do not reach each other; A serves, B waits, and nothing is lost")
+        reader.sees("#member-A .badge.good", "serves")
+        reader.sees("#member-B .badge.warning", "waits")
+        reader.sees("#witness", "lets only A serve alone")
+        self.assertNotIn("--force", reader.sees("#headline"))
+        self.assertEqual(reader.page.value("document.querySelectorAll('#members .bad, #findings').length"), 0)
+        reader.look("witness-cut")
+
+        a.cli("fault", "clear")
+        reader.sees("#headline", "^Served and safe")
+        witness.kill()
+        reader.sees("#headline", "^Served, but not safe the witness .* does not answer")
+        reader.sees("#witness", "unavailable to A and B")
+        b.kill()
+        reader.sees("#headline.bad", "^Not served B is down or cut off; A waits, because the witness is unavailable")
+        reader.look("witness-lost")
 
 
 class KeysTest(WithConsole):
@@ -198,7 +238,7 @@ class ConflictsTest(WithConsole):
         reader.sees("#selection", "Resolve 25 conflicts, and overwrite")
         reader.click("#resolve-confirm")
         reader.sees("#pager", "of 4,975")
-        reader.sees("#headline", "^in sync")
+        reader.sees("#headline", "^Served and safe")
         reader.page.wait_until("nothing is restored", lambda: self.value_of("cart/4025"), "early".__eq__)
         reader.enter("#conflict-prefix", "user/")
         reader.click("#select-all")
@@ -252,7 +292,7 @@ class TimelineTest(WithConsole):
         reader.write("x", A="red", C="blue")
         for node, value in zip("ABC", ["red", "red", "blue"]):
             reader.sees(f"#cell-{node}-x", value)
-        reader.sees("#headline", "^unreachable The links from C to A and B are cut")
+        reader.sees("#headline", "^Served, but not safe C is cut off from A and B")
         reader.sees("#picture", "cut, lag 1")
         reader.click(".stale button")
         reader.sees("#drawings", "stale read of x")
@@ -276,7 +316,7 @@ class TimelineTest(WithConsole):
         reader.sees("#cell-A-n", "^2 ")
         reader.sees("#cell-C-n", "^-7 ")
         reader.perform("mend")
-        reader.sees("#headline", "^in sync")
+        reader.sees("#headline", "^Served and safe")
         reader.sees("#cell-A-n", "^-5 ")
         reader.click("#key-n")
         reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
@@ -443,9 +483,9 @@ class TimelineTest(WithConsole):
         self.assertNotEqual(ticket, address)
         first = Reader(Page(self.browser, file.as_uri()))
         first.page.follow_redirect()
-        first.sees("#headline", "^in sync")
+        first.sees("#headline", "^Served and safe")
         first.page.reload()
-        first.sees("#headline", "^in sync")
+        first.sees("#headline", "^Served and safe")
         Reader(Page(self.browser, ticket)).sees("#headline", "Open the address")
 
     def test_says_when_it_samples(self):

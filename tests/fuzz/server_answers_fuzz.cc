@@ -44,6 +44,7 @@ void CheckStatus(absl::string_view bytes) {
   if (!node.result.response.ParseFromString(std::string(bytes))) return;
   CheckTable(FormatStatus(node.result.response, node.address, Colour::kOff));
   CheckTable(FormatStatuses({node, node}, Colour::kOff));
+  CheckTable(FormatVerdict(JudgeCluster({node}), Colour::kOff));
   CheckMessageJson(node.result.response);
 }
 

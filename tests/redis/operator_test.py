@@ -10,7 +10,7 @@ import time
 from tests.redis.network import Proxy, Wire
 from tests.redis.resp import encode
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, cluster, start, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, VERDICTS, Node, cluster, start, wait_for, wait_until_converged
 
 API = "lamppost.kv.v1."
 HEARTBEAT = API + "ReplicationService/Heartbeat"
@@ -34,7 +34,7 @@ class StatusTest(ServerTest):
         primary, replica = primary_first(*self.start_pair())
         summary = rf"primary {primary.id}, epoch \d+, in sync A,B\n"
         self.assertRegex(replica.cli("status"), rf"redis +{summary}last change +epoch ")
-        self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status"),
+        self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status", exit_codes=VERDICTS),
                          rf"\nRedis at [AB],[AB]: {summary}")
         self.assertEqual([node.metric("lamppost_kv_redis_primary") for node in (primary, replica)], [1, 0])
         epoch = primary.metric("lamppost_kv_redis_epoch")

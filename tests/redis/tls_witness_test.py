@@ -37,6 +37,10 @@ class TlsWitnessTest(TlsPairTest):
         self.assertIn("REDIS_MODE_MISMATCH",
                       self.run_as("user-ops", self.primary, "member", "add", "127.0.0.1:1", "--id", "C"))
 
+    def test_the_role_read_suffices_for_the_verdict(self):
+        self.assertRegex(self.run_as("user-reader", self.replica, "health", "--wait", "60s"),
+                         "^Served and safe: .*the witness lets either go on alone")
+
     def test_the_witness_grants_a_claim(self):
         self.assertEqual(self.log_in(self.primary).call("SET", "k", "v"), "OK")
         self.primary.kill()

@@ -24,6 +24,7 @@ import urllib.error
 import urllib.request
 
 TIMEOUT_S = 60
+SAFE, UNSAFE, NOT_SERVED = VERDICTS = 0, 8, 9  # The exit codes of `health` and `status`.
 LOOPBACK = "127.0.0.1"
 NEW_MOUNTS, NEW_USER, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000
 
@@ -244,6 +245,8 @@ class Node(Server):
         return [self.programs.kv, "--id", self.id, *self.options]
 
     def cli(self, *words, **options):
+        if "status" in words:
+            options.setdefault("exit_codes", VERDICTS)
         return self.programs.run("--node", self.address, *words, **options)
 
 

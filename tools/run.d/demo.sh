@@ -170,7 +170,7 @@ show_usage_of_nodes() {
   stop_all
   rm -rf "$OUT"/data/[A-D]
   for node in "${NODES[@]}"; do start "$node"; done
-  for node in "${NODES[@]}"; do wait_until 15 "node $node to start" is_converged "$node"; done
+  await_health A
   scene 'Three empty nodes and the function server continue to run'
   start_console
   tell "dist/lamppost --node $(url A),$(url B),$(url C) put greeting hello"

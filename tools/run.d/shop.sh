@@ -63,8 +63,6 @@ start_application() {
 }
 
 is_listening() { ! port_is_free "$1"; }
-are_in_sync() { redis-cli -p "${REDIS_PORT[A]}" INFO replication | grep -q in_sync:A,B; }
-is_protected() { ask A status -o json | grep -q '"problem":""'; }
 
 toggle_node() {
   if [ -n "${PID[$1]:-}" ]; then
@@ -113,8 +111,7 @@ if [ "$has_witness" = yes ]; then
 fi
 start_node A
 start_node B
-wait_until 60 'the nodes to start' are_in_sync
-[ "$has_witness" = no ] || wait_until 60 'the witness to name both nodes' is_protected
+await_health A
 start_application A
 start_application B
 launch console "$CLI" --nodes "$(url A),$(url B)" console --listen "127.0.0.1:$(free_port_from 8080)" \

@@ -181,6 +181,7 @@ struct RawArguments {
   std::string format = "table";
   std::string timeout;
   std::string attempt_timeout;
+  std::optional<std::string> wait;
   std::optional<std::string> ttl;
   std::optional<std::string> if_version;
   std::string delta = "1";
@@ -395,8 +396,6 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
       ->default_str(absl::StrCat(kDefaultUsageRows));
   AddSessionOption(du, raw);
   du->footer("Groups the keys up to the next / or : after PREFIX. The sizes are those before compression.");
-  CLI::App* status = app->add_subcommand("status", "Show the state of the nodes");
-  status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
   CLI::App* load = app->add_subcommand("load", "Write the keys of a file of JSON lines");
   load->add_option("FILE", arguments->file, "The file to load; - reads stdin")->required();
   load->add_option("--in-flight", arguments->in_flight, "Send N batches concurrently")
@@ -419,6 +418,21 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
                    "The file for load; lines to review go to FILE.doubtful; - writes to stdout and stderr")
       ->required();
   rescue->add_flag("--all", arguments->rescue.all, "Export all readable keys, without asking a node");
+}
+
+void AddHealthVerbs(CLI::App* app, RawArguments* raw) {
+  const std::string footer = "Exit codes: 0 served and safe, 8 served but not safe, 9 not served.";
+  CLI::App* health = app->add_subcommand("health", "Say whether the cluster serves, and whether it is safe");
+  health
+      ->add_option_function<std::string>(
+          "--wait", [raw](const std::string& wait) { raw->wait = wait; },
+          "Wait for up to DURATION, such as 90s, until the cluster serves and is safe")
+      ->type_name("DURATION");
+  health->footer("Asks the nodes of --node and their peers. Stop a node only while the cluster is safe.\n" +
+                 footer);
+  CLI::App* status = app->add_subcommand("status", "Show the health and the state of the nodes");
+  status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
+  status->footer(footer + " If no node answers: 3.");
 }
 
 void AddRedisOptions(CLI::App* verb, RawArguments* raw) {
@@ -509,13 +523,15 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->fallthrough(purpose == Purpose::kParse);
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
-      "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences.");
+      "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences, "
+      "8 the cluster serves but is not safe, 9 the cluster does not serve.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);
   AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
   AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
   AddOtherVerbs(app.get(), raw);
+  AddHealthVerbs(app.get(), raw);
   AddRedisVerbs(app.get(), raw);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
@@ -640,6 +656,12 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
       arguments->timeout_ms = arguments->verb == Verb::kCall ? kDefaultCallTimeoutMs : kDefaultTimeoutMs;
     }
   }
+  if (raw.wait) {
+    const auto wait_ms = ParseDurationMs(*raw.wait);
+    if (!wait_ms.ok())
+      return absl::InvalidArgumentError(absl::StrCat("--wait: ", wait_ms.status().message()));
+    arguments->wait_ms = *wait_ms;
+  }
   if (raw.attempt_timeout.empty()) {
     const bool functions = IsAboutFunctions(arguments->verb);
     arguments->attempt_timeout_ms = functions ? kDefaultCallAttemptTimeoutMs : kDefaultAttemptTimeoutMs;
@@ -706,6 +728,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"write", Verb::kWrite},
                                                                        {"scan", Verb::kScan},
                                                                        {"du", Verb::kDiskUsage},
+                                                                       {"health", Verb::kHealth},
                                                                        {"status", Verb::kStatus},
                                                                        {"load", Verb::kLoad},
                                                                        {"dump", Verb::kDump},

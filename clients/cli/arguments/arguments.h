@@ -113,6 +113,7 @@ enum class Verb {
   kWrite,
   kScan,
   kDiskUsage,
+  kHealth,
   kStatus,
   kLoad,
   kDump,
@@ -183,10 +184,11 @@ struct Arguments {
   std::string prefix;                                      // For scan, du, dump, watch and del --prefix.
   Confirmation confirmation = Confirmation::kNeeded;       // For del --prefix.
   std::string start_key, end_key;                          // For scan.
-  std::optional<uint64_t> limit;                           // For scan, du and watch.
+  std::optional<uint64_t> limit;                           // For get, scan, du and watch.
   ScanContent scan_content = ScanContent::kKeysAndValues;  // For scan and watch.
   ScanOrder scan_order = ScanOrder::kAscending;            // For scan.
   StatusScope status_scope = StatusScope::kCluster;        // For status.
+  int64_t wait_ms = 0;                                     // For health.
 
   std::string file = "-";  // For write, load and dump. "-": stdin or stdout.
   int in_flight = 8;       // For load: concurrent batches.

@@ -1,4 +1,4 @@
-// The status, member and hand-over commands.
+// The health, status, member and hand-over commands.
 #include "clients/cli/cluster/cluster_commands.h"
 
 #include <algorithm>
@@ -6,7 +6,9 @@
 #include <istream>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/ascii.h"
@@ -27,42 +29,125 @@
 namespace lamppost::cli {
 namespace {
 
-std::vector<NodeStatus> QueryEveryNode(Context* context) {
-  constexpr int kAttemptsMax = 3;
-  const std::vector<Address>& nodes = context->arguments().nodes;
+std::vector<NodeStatus> QueryNodes(Context* context, const std::vector<Address>& nodes, int attempts_max,
+                                   int64_t timeout_ms) {
   std::vector<NodeStatus> answers(nodes.size());
   AskConcurrently(nodes.size(), [&](size_t i) {
     client::CallOptions call;
-    // A few attempts suffice to show that a node does not answer.
-    call.timeout_ms = std::min(context->arguments().attempt_timeout_ms, context->RemainingMs().value_or(0));
+    call.timeout_ms = std::min(timeout_ms, context->RemainingMs().value_or(0));
     answers[i].address = nodes[i].HostPort();
-    answers[i].result = context->MakeClientOf(nodes[i], kAttemptsMax)->Status(call);
+    answers[i].result = context->MakeClientOf(nodes[i], attempts_max)->Status(call);
   });
   return answers;
 }
 
-Json StatusesJson(const std::vector<NodeStatus>& nodes) {
-  Json list = Json::array();
+std::vector<NodeStatus> QueryEveryNode(Context* context) {
+  constexpr int kAttemptsMax = 3;  // A few attempts suffice to show that a node does not answer.
+  return QueryNodes(context, context->arguments().nodes, kAttemptsMax,
+                    context->arguments().attempt_timeout_ms);
+}
+
+bool HasAnswerOf(const std::vector<NodeStatus>& nodes, const std::string& node_id) {
+  return std::ranges::any_of(nodes, [&](const NodeStatus& node) {
+    return node.result.ok() && node.result.response.node_id() == node_id;
+  });
+}
+
+// Whether an answer from the address of `peer` comes from that peer of `node`. From this host, the address
+// may lead to another node.
+bool IsAnswerOfPeer(const StatusResult& result, const kv::v1::StatusResponse& node,
+                    const kv::v1::PeerStatus& peer) {
+  const std::string& node_id = result.response.node_id();
+  const std::string& cluster_id = result.response.cluster_id();
+  const bool is_foreign =
+      !cluster_id.empty() && !node.cluster_id().empty() && cluster_id != node.cluster_id();
+  return result.ok() && result.response.cluster() == node.cluster() && !is_foreign &&
+         (peer.node_id().empty() ? node_id != node.node_id() : node_id == peer.node_id());
+}
+
+// Also asks the peers that are not among `nodes`, because a node cannot tell a lost peer from a cut. A
+// firewall may hide them from this host, so each gets only one short attempt.
+Verdict JudgeWithPeers(Context* context, const std::vector<NodeStatus>& nodes) {
+  constexpr int64_t kPeerTimeoutMs = 1000;
+  std::set<std::string> asked;
+  for (const NodeStatus& node : nodes) asked.insert(node.address);
+  std::vector<Address> addresses;
+  std::vector<std::pair<const kv::v1::StatusResponse*, const kv::v1::PeerStatus*>>
+      sources;  // Of the addresses.
   for (const NodeStatus& node : nodes) {
-    list.push_back(AnswerJson({{"address", node.address}}, node.result.status, node.result.response));
+    for (const kv::v1::PeerStatus& peer : node.result.response.peers()) {
+      const absl::StatusOr<Address> address = ParseAddress(peer.address());
+      if (!address.ok() || peer.state() == kv::v1::PEER_STATE_REFUSED || HasAnswerOf(nodes, peer.node_id()) ||
+          !asked.insert(address->HostPort()).second) {
+        continue;
+      }
+      addresses.push_back(*address);
+      sources.emplace_back(&node.result.response, &peer);
+    }
   }
-  return {{"nodes", std::move(list)}};
+  const std::vector<NodeStatus> peers = QueryNodes(context, addresses, 1, kPeerTimeoutMs);
+  std::vector<NodeStatus> all = nodes;
+  for (size_t i = 0; i < peers.size(); ++i) {
+    if (IsAnswerOfPeer(peers[i].result, *sources[i].first, *sources[i].second)) all.push_back(peers[i]);
+  }
+  return JudgeCluster(all);
+}
+
+// Returns a node whose error says nothing about the cluster, such as a rejected token, if no node has
+// answered.
+const NodeStatus* FindCallersMistake(const std::vector<NodeStatus>& nodes) {
+  const NodeStatus* mistake = nullptr;
+  for (const NodeStatus& node : nodes) {
+    const absl::Status& status = node.result.status;
+    if (status.ok()) return nullptr;
+    if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) mistake = &node;
+  }
+  return mistake;
+}
+
+// Prints the verdict, and then `details` or `text`. Returns the exit code of the verdict.
+int PrintStatus(Context* context, const Verdict& verdict, const Json& details, const std::string& text) {
+  Json json = {{"verdict", VerdictJson(verdict)}};
+  json.update(details);
+  context->Print(context->arguments().format == OutputFormat::kJson
+                     ? TerminalJson(json) + "\n"
+                     : absl::StrCat(FormatVerdict(verdict, context->io().out_colour), "\n", text));
+  return ExitCodeOf(verdict);
 }
 
 int RunStatusOfEveryNode(Context* context) {
   const std::vector<NodeStatus> nodes = QueryEveryNode(context);
-  if (context->arguments().format == OutputFormat::kJson) {
-    *context->io().out << TerminalJson(StatusesJson(nodes)) << "\n" << std::flush;
-  } else {
-    context->Print(FormatStatuses(nodes, context->io().out_colour));
-  }
+  Json list = Json::array();
   for (const NodeStatus& node : nodes) {
-    if (node.result.ok()) return kExitDone;
+    list.push_back(AnswerJson({{"address", node.address}}, node.result.status, node.result.response));
   }
-  return kExitFailed;
+  const int exit_code = PrintStatus(context, JudgeWithPeers(context, nodes), {{"nodes", std::move(list)}},
+                                    FormatStatuses(nodes, context->io().out_colour));
+  const bool has_answer = std::ranges::any_of(nodes, [](const NodeStatus& node) { return node.result.ok(); });
+  return has_answer ? exit_code : kExitFailed;
 }
 
 }  // namespace
+
+int RunHealth(Context* context) {
+  constexpr int64_t kPollMs = 200;
+  const int64_t end_ms = context->time().NowMs() + context->arguments().wait_ms;
+  while (true) {
+    context->RestartDeadline();
+    const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+    if (const NodeStatus* mistake = FindCallersMistake(nodes))
+      return context->Report(FailureOf(mistake->result));
+    const Verdict verdict = JudgeWithPeers(context, nodes);
+    const int64_t left_ms = end_ms - context->time().NowMs();
+    if (verdict.level == Verdict::Level::kSafe || left_ms <= 0) {
+      context->Print(context->arguments().format == OutputFormat::kJson
+                         ? TerminalJson(VerdictJson(verdict)) + "\n"
+                         : FormatSentence(verdict, context->io().out_colour));
+      return ExitCodeOf(verdict);
+    }
+    context->time().SleepMs(std::min(kPollMs, left_ms));
+  }
+}
 
 int RunStatus(Context* context) {
   const Arguments& arguments = context->arguments();
@@ -72,8 +157,15 @@ int RunStatus(Context* context) {
   }
   const StatusResult result = context->MakeClient()->Status({context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  return context->Print(result.response,
-                        FormatStatus(result.response, result.node, context->io().out_colour));
+  const absl::StatusOr<Json> details =
+      json ? MessageJson(result.response) : absl::StatusOr<Json>(Json::object());
+  if (!details.ok()) return context->Report(details.status());
+  std::vector<Address> others = arguments.nodes;
+  std::erase_if(others, [&](const Address& node) { return node.HostPort() == result.node; });
+  std::vector<NodeStatus> nodes = QueryNodes(context, others, 1, arguments.attempt_timeout_ms);
+  nodes.push_back({result.node, result});
+  return PrintStatus(context, JudgeWithPeers(context, nodes), *details,
+                     FormatStatus(result.response, result.node, context->io().out_colour));
 }
 
 namespace {
@@ -562,13 +654,7 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
     if (!address.ok()) continue;
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
-    // From this host, the address may lead to another node.
-    const std::string& cluster_id = result.response.cluster_id();
-    const bool is_foreign =
-        !cluster_id.empty() && !survivor.cluster_id().empty() && cluster_id != survivor.cluster_id();
-    const bool is_peer = result.ok() && result.response.cluster() == survivor.cluster() && !is_foreign &&
-                         (peer.node_id().empty() ? node_id != survivor.node_id() : node_id == peer.node_id());
-    if (!is_peer) continue;
+    if (!IsAnswerOfPeer(result, survivor, peer)) continue;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
         absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still answers at ",

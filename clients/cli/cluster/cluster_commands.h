@@ -7,21 +7,15 @@
 
 #include "absl/time/time.h"
 #include "clients/cli/arguments/arguments.h"
+#include "clients/cli/cluster/verdict.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/client.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
 
 namespace lamppost::cli {
 
-using StatusResult = client::Result<kv::v1::StatusResponse>;
-
 // Shows one node with a table of its peers.
 std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string& address, Colour colour);
-
-struct NodeStatus {
-  std::string address;  // host:port.
-  StatusResult result;
-};
 
 // Shows one row for each node, including nodes that did not answer.
 std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour);

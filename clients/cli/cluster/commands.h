@@ -6,6 +6,7 @@ namespace lamppost::cli {
 
 class Context;
 
+int RunHealth(Context* context);
 int RunStatus(Context* context);
 int RunMember(Context* context);
 int RunHandOver(Context* context);

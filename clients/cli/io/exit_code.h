@@ -13,6 +13,8 @@ enum ExitCode : int {
   kExitFunctionFailed = 5,   // The function has failed.
   kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
   kExitCopyDiffers = 7,      // An import or export has listed keys or features that will not work the same.
+  kExitUnsafe = 8,           // The cluster serves, but is not safe.
+  kExitNotServed = 9,        // The cluster does not serve.
 };
 
 }  // namespace lamppost::cli

@@ -20,13 +20,15 @@ std::vector<Cell> ElementRow(kv::v1::ValueType type, std::vector<kv::v1::Value> 
   }
   if (type != kv::v1::VALUE_TYPE_STREAM) return std::vector<Cell>(texts.begin(), texts.end());
   std::vector<std::string> fields;
-  for (size_t i = 1; i + 1 < texts.size(); i += 2) fields.push_back(absl::StrCat(texts[i], "=", texts[i + 1]));
+  for (size_t i = 1; i + 1 < texts.size(); i += 2)
+    fields.push_back(absl::StrCat(texts[i], "=", texts[i + 1]));
   return {Cell(texts[0]), Cell(absl::StrJoin(fields, " "))};
 }
 
 }  // namespace
 
-ElementPrinter::ElementPrinter(const Io& io, OutputFormat format, const Json& head) : io_(io), format_(format) {
+ElementPrinter::ElementPrinter(const Io& io, OutputFormat format, const Json& head)
+    : io_(io), format_(format) {
   if (format_ == OutputFormat::kJson) *io_.out << absl::StripSuffix(Line(head), "}") << ",\"elements\":[";
 }
 

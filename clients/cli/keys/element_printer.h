@@ -1,5 +1,5 @@
-// Prints the elements of a list, a sorted set or a stream for `get`, one page at a time. So a collection of any
-// size needs only the memory of one page.
+// Prints the elements of a list, a sorted set or a stream for `get`, one page at a time. So a collection of
+// any size needs only the memory of one page.
 //
 // | format | an element is                                                                          |
 // | table  | a line with the value, the member and its score, or the id and FIELD=VALUE of an entry |

@@ -3,6 +3,7 @@
 // shows the timeline, it also traces the nodes and draws their messages.
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/descriptor.pb.h>
+#include <google/protobuf/util/json_util.h>
 #include <grpcpp/generic/generic_stub.h>
 #include <spawn.h>
 #include <unistd.h>
@@ -25,6 +26,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
+#include "clients/cli/cluster/verdict.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/visual/browser_ticket.h"
@@ -129,6 +131,30 @@ class LiveTrace {
   std::thread thread_;
 };
 
+// The page sends the answers that it shows, so its headline agrees with its tables: [{"address", "status" or
+// "error"}, …]. Returns VerdictJson.
+HttpAnswer AnswerWithVerdict(const std::string& body) {
+  const absl::StatusOr<Json> list = ParseJson(body);
+  if (!list.ok() || !list->is_array() || list->empty())
+    return TextAnswer(400, "The request is not a list of nodes.\n");
+  std::vector<NodeStatus> nodes;
+  try {
+    for (const Json& json : *list) {
+      NodeStatus& node = nodes.emplace_back();
+      node.address = json.at("address").get<std::string>();
+      if (json.contains("error")) {
+        node.result.status = absl::UnavailableError(json.at("error").get<std::string>());
+      } else if (!google::protobuf::util::JsonStringToMessage(Line(json.at("status")), &node.result.response)
+                      .ok()) {
+        return TextAnswer(400, "The request has an invalid status.\n");
+      }
+    }
+  } catch (const Json::exception& error) {
+    return TextAnswer(400, absl::StrCat(error.what(), "\n"));
+  }
+  return {200, "application/json", Line(VerdictJson(JudgeCluster(nodes))), {}};
+}
+
 using MetricsAddresses = std::map<std::string, Address>;  // By node id.
 
 class Console {
@@ -193,6 +219,8 @@ class Console {
       return answer(TextAnswer(401, "Open the address that lamppost console has printed.\n"));
     if (request.path == "/cluster") {
       Post(&directory_worker_, exchange, [this] { return Cluster(); });
+    } else if (request.path == "/verdict") {
+      return answer(AnswerWithVerdict(request.body));
     } else if (request.path == "/metrics") {
       Post(&metrics_worker_, exchange, [this] { return ReadMetrics(); });
     } else if (request.path == "/trace" || request.path == "/trace/hidden") {

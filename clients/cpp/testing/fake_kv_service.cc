@@ -221,6 +221,7 @@ grpc::Status FakeKvService::Status(grpc::ServerContext* context, const kv::v1::S
   Stamp(++clock_, response->mutable_clock());
   response->set_node_id(node_id_);
   response->set_incarnation(kNodeIncarnation);
+  response->set_state(kv::v1::NODE_STATE_SERVING);
   response->set_keys(entries_.size());
   response->set_content_hash("00000000000000000000000000000000");
   return grpc::Status::OK;

@@ -24,7 +24,9 @@ host_of() { echo "$1.$name-nodes"; }
 
 # status_at ADDRESS: prints the status of the node there as JSON. Fails unless the node belongs to this cluster.
 status_at() {
-  lamppost --node "$1" --timeout 5s --output json status 2>/dev/null | grep -F "\"cluster\":\"$LAMPPOST_KV_CLUSTER\""
+  # The exit code of status is the verdict on the whole cluster, which is not safe while a node joins.
+  { lamppost --node "$1" --timeout 5s --output json status 2>/dev/null || true; } |
+    grep -F "\"cluster\":\"$LAMPPOST_KV_CLUSTER\""
 }
 
 # id_in STATUS: prints the id of the node that has answered. Reads it from the clock, because peers have ids, too.

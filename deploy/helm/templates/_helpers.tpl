@@ -164,8 +164,8 @@ lifecycle:
         - -c
         - |
           sleep 5
-          while ((SECONDS < 45)) && status=$(lamppost --timeout 2s --output json status); do
-            [[ $status =~ \"in_sync\":\[[^]]*, && $status != *'"problem":""'* ]] || break
+          until ((SECONDS >= 45)) || status=$(lamppost --timeout 2s --output json status); do
+            [[ $status =~ \"in_sync\":\[[^]]*, ]] || break
             sleep 1
           done
 {{- end }}

@@ -114,6 +114,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_incarnation(peer.incarnation());
   status->set_content_hash(ToHex(peer.report().content_hash));
   status->set_recounting(peer.report().is_recounting);
+  status->set_impaired(peer.report().service_level != ServiceLevel::kNormal);
   status->set_clock_offset_ms(peer.clock_offset().ms());
   status->set_last_answer_ms(now_ms - peer.last_heard_ms());
 }

@@ -74,7 +74,14 @@ field() {
   [[ $json =~ \"$1\":\"?([^\",}]*) ]] && echo "${BASH_REMATCH[1]}"
 }
 
-status_field() { ask "$1" status -o json | field "$2"; }
+# status_of NODE: prints the status as JSON. Ignores the exit code, which is the verdict on the whole cluster.
+status_of() { ask "$1" status -o json || true; }
+status_field() { status_of "$1" | field "$2"; }
+# await_health NODE: waits until the cluster of the node serves and is safe.
+await_health() {
+  local verdict
+  verdict=$(ask "$1" health --wait 60s) || die "timed out waiting for the cluster: $verdict (logs: $OUT/*.log)"
+}
 # version_of NODE KEY: prints the version of the key as COUNTER@NODE.
 version_of() {
   ask "$1" get "$2" -o json | sed -n 's/.*"version":{"counter":\([0-9]*\),"node_id":"\([^"]*\)".*/\1@\2/p'
@@ -87,7 +94,7 @@ is_absent() {
   [ "$status" = 1 ]
 }
 has_tombstones() { [ "$(status_field "$1" tombstones)" = "$2" ]; }
-is_converged() { ask "$1" status -o json | grep -q '"converged":true'; }
+is_converged() { status_of "$1" | grep -q '"converged":true'; }
 
 end() {
   kill "-$2" "${PID[$1]}" 2>/dev/null || true

@@ -17,12 +17,11 @@ redis() {
   see "node $node: $reply"
 }
 
-has_in_sync() { [[ $(ask "$1" status -o json) == *"\"in_sync\":[$2]"* ]]; }
+has_in_sync() { [[ $(status_of "$1") == *"\"in_sync\":[$2]"* ]]; }
 
 # Waits until both nodes are in sync, and shows their primary.
 show_primary() {
-  local node
-  for node in "${NODES[@]}"; do wait_until 30 "node $node to be in sync" has_in_sync "$node" '"X","Y"'; done
+  await_health X
   see "both nodes are in sync; the primary is $(status_field X primary)"
 }
 

@@ -132,7 +132,8 @@ TEST_F(ForeignStoreTest, MergesNothingAndDoesNotStopTheMember) {
   EXPECT_EQ(production_.KeysOf(0), 1u);
   EXPECT_EQ(production_.KeysOf(1), 2u);
   EXPECT_TRUE(production_.Put(0, "more"));
-  EXPECT_TRUE(absl::StrContains(production_->replica(0).peers()[0].link().detail(), production_.IdOf(1).ToHex()));
+  EXPECT_TRUE(
+      absl::StrContains(production_->replica(0).peers()[0].link().detail(), production_.IdOf(1).ToHex()));
 
   production_->Stop(0);
   production_.Start({0});

@@ -1,0 +1,484 @@
+#include "clients/cli/cluster/verdict.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <map>
+#include <set>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "services/common/address.h"
+#include "services/common/byte_size.h"
+
+namespace lamppost::cli {
+namespace {
+
+using NodeNames = std::set<std::string>;
+
+// "A", "A and B" or "A, B and C". REQUIRES: there is a name.
+std::string Enumerate(const NodeNames& names) {
+  if (names.size() == 1) return *names.begin();
+  return absl::StrCat(absl::StrJoin(names.begin(), std::prev(names.end()), ", "), " and ", *names.rbegin());
+}
+
+// "A waits" or "A and B wait".
+std::string WithVerb(const NodeNames& names, absl::string_view singular, absl::string_view plural) {
+  return absl::StrCat(Enumerate(names), " ", names.size() == 1 ? singular : plural);
+}
+
+// The answers of the nodes, arranged by member. The answers must outlive this object.
+class ClusterPicture {
+ public:
+  // What the node `from` says of its peer `to`.
+  struct Report {
+    std::string from;
+    std::string to;
+    const kv::v1::PeerStatus* peer;
+
+    bool IsReached() const { return peer->health() != kv::v1::HEALTH_UNREACHABLE; }
+  };
+
+  explicit ClusterPicture(const std::vector<NodeStatus>& nodes) {
+    std::map<std::string, std::string> ids;  // By address.
+    for (const NodeStatus& node : nodes) {
+      if (!node.result.ok()) continue;
+      answers_.push_back(&node.result.response);
+      members_.insert(ids[node.address] = node.result.response.node_id());
+    }
+    for (const kv::v1::StatusResponse* status : answers_) {
+      for (const kv::v1::PeerStatus& peer : status->peers()) {
+        const absl::StatusOr<Address> address = ParseAddress(peer.address());
+        std::string name = peer.node_id();
+        if (name.empty()) name = address.ok() ? address->HostPort() : peer.address();
+        if (peer.node_id().empty() && ids.contains(name)) name = ids[name];
+        // A starting node has not noticed yet that --peers has its own address.
+        if (name == status->node_id() && peer.state() != kv::v1::PEER_STATE_REFUSED) continue;
+        members_.insert(name);
+        reports_.push_back({status->node_id(), name, &peer});
+      }
+    }
+  }
+
+  const std::vector<const kv::v1::StatusResponse*>& answers() const { return answers_; }
+  const std::vector<Report>& reports() const { return reports_; }
+  // A member that no node has identified goes by its address.
+  const NodeNames& members() const { return members_; }
+
+  // Returns null if the member has not answered.
+  const kv::v1::StatusResponse* AnswerOf(const std::string& name) const {
+    const auto found = absl::c_find_if(answers_, [&](auto* status) { return status->node_id() == name; });
+    return found == answers_.end() ? nullptr : *found;
+  }
+  // Whether the member answers the caller or a peer.
+  bool Runs(const std::string& name) const {
+    return AnswerOf(name) != nullptr ||
+           absl::c_any_of(reports_, [&](const Report& each) { return each.to == name && each.IsReached(); });
+  }
+  // Whether a peer reaches the member, and knows of no impairment.
+  bool SeemsFit(const std::string& name) const {
+    return absl::c_any_of(reports_, [&](const Report& each) {
+      return each.to == name && each.IsReached() && !each.peer->impaired();
+    });
+  }
+  bool HasPrimaryMode() const {
+    return absl::c_any_of(answers_,
+                          [](auto* status) { return status->redis().mode() == kv::v1::REDIS_MODE_PRIMARY; });
+  }
+  bool HasInjectedFaults() const {
+    return absl::c_any_of(answers_, [](auto* status) { return status->link_faults() > 0; });
+  }
+
+ private:
+  std::vector<const kv::v1::StatusResponse*> answers_;
+  std::vector<Report> reports_;
+  NodeNames members_;
+};
+
+// | a member that   | serves if it    | and, in the Redis mode primary, if |
+// | has answered    | accepts writes  | it names itself as the primary     |
+// | has not         | seems fit       | a peer passes its clients on to it |
+bool IsServing(const ClusterPicture& cluster, const std::string& name) {
+  const kv::v1::StatusResponse* const own = cluster.AnswerOf(name);
+  if (own != nullptr) {
+    return own->state() == kv::v1::NODE_STATE_SERVING &&
+           own->write_refusal() == kv::v1::WRITE_REFUSAL_UNSPECIFIED &&
+           (!cluster.HasPrimaryMode() || own->redis().primary() == name);
+  }
+  const auto follows = [&](const kv::v1::StatusResponse* status) {
+    return status->redis().primary() == name && status->state() != kv::v1::NODE_STATE_UNRESPONSIVE;
+  };
+  return cluster.SeemsFit(name) && (!cluster.HasPrimaryMode() || absl::c_any_of(cluster.answers(), follows));
+}
+
+bool WaitsForPrimary(const kv::v1::StatusResponse& status) {
+  return status.redis().mode() == kv::v1::REDIS_MODE_PRIMARY && status.redis().primary().empty();
+}
+
+// Returns why the witness does not let a waiting node serve alone, or an empty text.
+std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
+  const kv::v1::WitnessStatus& witness = status.redis().witness();
+  if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
+  if (!witness.answers()) return "the witness is unavailable";
+  if (witness.named().empty()) return "the witness has no record of its data";
+  return absl::StrCat("the witness has let ", witness.named(0), " serve alone");
+}
+
+// A witness lets a node serve alone only if the node has all acknowledged writes. A force overrides the
+// witness, and damage can destroy writes that no other node has.
+bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
+  return primary != nullptr && primary->redis().in_sync_size() == 1 &&
+         !primary->redis().witness().url().empty() && !primary->redis().witness().forced() &&
+         primary->damage().empty() && primary->set_aside().empty();
+}
+
+// The findings.
+
+// Collects the findings, the most urgent first. A cause precedes its effects, so that the first finding
+// explains the verdict.
+class FindingSearch {
+ public:
+  explicit FindingSearch(const ClusterPicture* cluster) : cluster_(*cluster) {}
+
+  std::vector<Verdict::Finding> Run() && {
+    ForEachAnswer(&FindingSearch::FindImpairment);
+    FindRejections();
+    FindLostMembers();
+    FindCuts();
+    FindStrangers();
+    ForEachAnswer(&FindingSearch::FindStart);
+    FindDifferences();
+    ForEachAnswer(&FindingSearch::FindWrongRedisSetUp);
+    // Each of the findings above can cause these.
+    if (findings_.empty()) ForEachAnswer(&FindingSearch::FindUnreadyFailover);
+    if (findings_.empty()) FindImpairedPeers();
+    FindWrongClocks();
+    ForEachAnswer(&FindingSearch::FindWarnings);
+    return std::move(findings_);
+  }
+
+ private:
+  using Report = ClusterPicture::Report;
+
+  // Peers need a moment to connect to a node that has started.
+  static constexpr uint64_t kStartMs = 10'000;
+  static constexpr int64_t kClockErrorMsMax = 1000;
+  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1m' returns once the cluster is safe.";
+  static constexpr char kClearFaults[] = "A fault is injected; 'lamppost fault clear' ends it.";
+
+  void ForEachAnswer(void (FindingSearch::*find)(const kv::v1::StatusResponse&)) {
+    for (const kv::v1::StatusResponse* status : cluster_.answers()) (this->*find)(*status);
+  }
+
+  // Several nodes can report the same.
+  void Add(Verdict::Finding finding) {
+    if (std::ranges::count(findings_, finding.text, &Verdict::Finding::text) == 0)
+      findings_.push_back(std::move(finding));
+  }
+
+  void FindImpairment(const kv::v1::StatusResponse& status) {
+    const std::string& id = status.node_id();
+    const kv::v1::WriteRefusal refusal = status.write_refusal();
+    if (status.state() == kv::v1::NODE_STATE_REMOVED) {
+      Add({id + " was removed from the cluster", "Stop it, and send its clients to a member."});
+    } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER) {
+      Add({id + " is no member yet", "Add it with 'lamppost member add'."});
+    } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
+      Add({"two processes have the id " + id, "Stop the copy, which rejects writes."});
+    } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
+      Add({absl::StrCat("the disk of ", id, " is full"), "Enlarge the volume, or delete keys."});
+    } else if (!status.damage().empty() || status.state() == kv::v1::NODE_STATE_DAMAGED) {
+      Add({absl::StrCat("the store of ", id, " is damaged"),
+           "Check its disk and its log, and see 'Damage' in docs/operations.md."});
+    } else if (refusal == kv::v1::WRITE_REFUSAL_SHUTTING_DOWN) {
+      Add({id + " is stopping", "Start it again afterwards."});
+    }
+  }
+
+  static bool IsRejection(const Report& report) { return report.peer->state() == kv::v1::PEER_STATE_REFUSED; }
+
+  void FindRejections() {
+    std::set<NodeNames> pairs;
+    for (const Report& report : cluster_.reports()) {
+      if (!IsRejection(report) || !pairs.insert(NodeNames{report.from, report.to}).second) continue;
+      Add({absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
+           "Compare the options and the certificates of the two nodes, and read their logs."});
+    }
+  }
+
+  void FindLostMembers() {
+    NodeNames lost;
+    for (const Report& report : cluster_.reports()) {
+      if (!IsRejection(report) && !cluster_.Runs(report.to)) lost.insert(report.to);
+    }
+    if (lost.empty()) return;
+    Add({WithVerb(lost, "is down or cut off", "are down or cut off"),
+         cluster_.HasInjectedFaults()
+             ? kClearFaults
+             : absl::StrCat("Start ", Enumerate(lost), " again with the same data, or repair the network.")});
+  }
+
+  // Names each link once, beginning with the node that has lost the most links.
+  void FindCuts() {
+    std::map<std::string, NodeNames> cuts;
+    NodeNames starting;
+    for (const Report& report : cluster_.reports()) {
+      if (report.IsReached() || IsRejection(report) || !cluster_.Runs(report.to)) continue;
+      bool is_start = false;
+      for (const std::string& end : {report.from, report.to}) {
+        const kv::v1::StatusResponse* const status = cluster_.AnswerOf(end);
+        if (cluster_.HasInjectedFaults() || status == nullptr || status->uptime_ms() >= kStartMs) continue;
+        starting.insert(end);
+        is_start = true;
+      }
+      if (is_start) continue;
+      cuts[report.from].insert(report.to);
+      cuts[report.to].insert(report.from);
+    }
+    while (!cuts.empty()) {
+      const auto [name, others] =
+          *std::ranges::max_element(cuts, {}, [](const auto& cut) { return cut.second.size(); });
+      if (others.empty()) break;
+      cuts.erase(name);
+      for (const std::string& other : others) cuts[other].erase(name);
+      Add({others.size() == 1 ? Enumerate({name, *others.begin()}) + " do not reach each other"
+                              : absl::StrCat(name, " is cut off from ", Enumerate(others)),
+           cluster_.HasInjectedFaults() ? kClearFaults : "Check the network and the firewall between them."});
+    }
+    if (!starting.empty())
+      Add({WithVerb(starting, "has just started, and is", "have just started, and are") +
+               " not connected yet",
+           kWait});
+  }
+
+  // The caller has listed nodes of different clusters, or a node lacks --peers.
+  void FindStrangers() {
+    for (const kv::v1::StatusResponse* status : cluster_.answers()) {
+      NodeNames unknown = cluster_.members();
+      unknown.erase(status->node_id());
+      bool knows_its_peers = true;
+      for (const Report& report : cluster_.reports()) {
+        if (report.from != status->node_id()) continue;
+        unknown.erase(report.to);
+        knows_its_peers &= report.IsReached();
+      }
+      if (unknown.empty() || !knows_its_peers) continue;
+      return Add(
+          {absl::StrCat(status->node_id(), " does not know ", Enumerate(unknown), " as a member"),
+           "List only the nodes of one cluster in --node, without the witness, and check their --peers."});
+    }
+  }
+
+  void FindStart(const kv::v1::StatusResponse& status) {
+    const std::string& id = status.node_id();
+    if (status.state() == kv::v1::NODE_STATE_DECIDING) Add({id + " is starting", kWait});
+    if (status.state() == kv::v1::NODE_STATE_FILLING) Add({id + " has not received all data yet", kWait});
+    if (status.state() == kv::v1::NODE_STATE_CATCHING_UP) Add({id + " is catching up", kWait});
+  }
+
+  void FindDifferences() {
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (peer->health() != kv::v1::HEALTH_DIVERGED) continue;
+      Add({Enumerate({from, to}) + " have the same writes, but different data",
+           "A repair follows. If this lasts, search their logs for CONTENT_DAMAGED."});
+    }
+    std::map<std::string, uint64_t> lags_ms;
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (peer->health() != kv::v1::HEALTH_BEHIND) continue;
+      uint64_t& lag_ms = lags_ms[peer->lead_ms() > peer->lag_ms() ? from : to];
+      lag_ms = std::max({lag_ms, peer->lead_ms(), peer->lag_ms()});
+    }
+    for (const auto& [name, lag_ms] : lags_ms) {
+      Add({absl::StrCat(name, " is behind by ", Duration(lag_ms)),
+           cluster_.HasInjectedFaults()
+               ? kClearFaults
+               : "Wait for the catch-up. If the lag grows, check its disk and its processors."});
+    }
+  }
+
+  void FindWrongRedisSetUp(const kv::v1::StatusResponse& status) {
+    const kv::v1::RedisStatus& redis = status.redis();
+    if (!redis.other_mode_members().empty()) {
+      Add({"the members have different Redis modes, so each runs the commands of its own clients",
+           "Give all of them --redis-port and the same --redis-mode."});
+    }
+    if (redis.has_witness() && !redis.witness().answers()) AddWitnessProblem(redis.witness());
+  }
+
+  void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
+    Add({witness.problem(), "Stop neither node, and see 'LamppostUnprotected' in docs/operations.md."});
+  }
+
+  void FindUnreadyFailover(const kv::v1::StatusResponse& status) {
+    const kv::v1::RedisStatus& redis = status.redis();
+    const std::string& id = status.node_id();
+    NodeNames outside = cluster_.members();
+    for (const std::string& name : redis.in_sync()) outside.erase(name);
+    if (WaitsForPrimary(status)) {
+      Add({id + " has no primary yet", "If this lasts, see 'last change' in its 'lamppost status'."});
+    } else if (status.state() == kv::v1::NODE_STATE_UNRESPONSIVE) {
+      Add({id + " is unresponsive", "Check its disk and its processors, and read its log."});
+    } else if (redis.mode() == kv::v1::REDIS_MODE_PRIMARY && !outside.empty()) {
+      Add({WithVerb(outside, "is", "are") + " not in sync with the primary",
+           "If this lasts, check the disks, and see 'last change' in the primary's 'lamppost status'."});
+    } else if (!redis.witness().problem().empty()) {
+      AddWitnessProblem(redis.witness());
+    } else if (status.state() != kv::v1::NODE_STATE_SERVING) {
+      Add({id + " is not ready yet", kWait});
+    }
+  }
+
+  void FindImpairedPeers() {
+    for (const std::string& name : cluster_.members()) {
+      if (cluster_.AnswerOf(name) != nullptr || cluster_.SeemsFit(name)) continue;
+      Add({name + " is starting, or has a full disk or a damaged store",
+           "If this lasts, run 'lamppost health' at its host."});
+    }
+  }
+
+  void FindWrongClocks() {
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (peer->clock_offset_ms() >= -kClockErrorMsMax && peer->clock_offset_ms() <= kClockErrorMsMax)
+        continue;
+      Add({absl::StrCat("the wall clocks of ", Enumerate({from, to}), " differ by more than a second"),
+           "Check their time synchronization, because a clock that is ahead lets values expire early."});
+    }
+  }
+
+  void FindWarnings(const kv::v1::StatusResponse& status) {
+    const std::string& id = status.node_id();
+    const auto warn = [this](std::string text, std::string advice) {
+      Add({std::move(text), std::move(advice), /*is_danger=*/false});
+    };
+    if (!status.set_aside().empty()) {
+      warn(id + " has set a damaged store aside, which may hold writes that no member has",
+           "Check its disk, and run 'lamppost rescue'; see 'Damage' in docs/operations.md.");
+    }
+    if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
+      warn(absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),
+                        " free)"),
+           "Enlarge the volume, or delete keys.");
+    }
+    if (status.clock_lead_ms() > uint64_t{kClockErrorMsMax}) {
+      warn(absl::StrCat("the hybrid clock of ", id, " is ", Duration(status.clock_lead_ms()),
+                        " ahead of its wall clock, so an earlier write can win"),
+           "Check the time synchronization of all hosts.");
+    }
+  }
+
+  static std::string Duration(uint64_t ms) {
+    return FormatDurationMs(static_cast<int64_t>(std::min<uint64_t>(ms, INT64_MAX)));
+  }
+
+  const ClusterPicture& cluster_;
+  std::vector<Verdict::Finding> findings_;
+};
+
+// The sentence.
+
+// Says which fault the set-up survives. REQUIRES: the cluster is safe.
+std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& serving) {
+  NodeNames replicas = cluster.members();
+  if (replicas.size() == 1)
+    return Enumerate(replicas) + " serves as the only node, so only a backup survives the loss of its disk";
+  if (!cluster.HasPrimaryMode()) return Enumerate(replicas) + " serve and are in sync";
+  replicas.erase(*serving.begin());
+  const std::string roles =
+      absl::StrCat(*serving.begin(), " serves, ", WithVerb(replicas, "is", "are"), " in sync, and ");
+  if (cluster.answers().front()->redis().has_witness()) return roles + "the witness lets either go on alone";
+  return roles + "any node may fail, but a cut would make two primaries, because there is no witness";
+}
+
+std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serving,
+                            const NodeNames& waiting) {
+  if (serving.empty() && waiting.empty()) return "no node serves";
+  if (serving.empty()) {
+    const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
+    return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);
+  }
+  if (cluster.HasPrimaryMode() && serving.size() > 1)
+    return Enumerate(serving) + " each serve as a primary, so their clients can get the same lock, id or job";
+  std::string text = WithVerb(serving, "serves", "serve");
+  const bool is_complete = IsAloneWithEveryWrite(cluster.AnswerOf(*serving.begin()));
+  if (!waiting.empty())
+    absl::StrAppend(&text, is_complete ? ", " : ", and ", WithVerb(waiting, "waits", "wait"));
+  return is_complete ? text + ", and nothing is lost" : text;
+}
+
+std::string WriteSentence(const ClusterPicture& cluster, const Verdict& verdict, const NodeNames& serving,
+                          const NodeNames& waiting) {
+  const std::string first = verdict.findings.empty() ? "" : verdict.findings.front().text;
+  if (verdict.level == Verdict::Level::kSafe) {
+    return absl::StrCat("Served and safe: ", DescribeSafety(cluster, serving),
+                        first.empty() ? "" : "; however, ", first, ".");
+  }
+  return absl::StrCat(verdict.level == Verdict::Level::kUnsafe ? "Served, but not safe: " : "Not served: ",
+                      first, first.empty() ? "" : "; ", DescribeService(cluster, serving, waiting), ".");
+}
+
+}  // namespace
+
+Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
+  const ClusterPicture cluster(nodes);
+  Verdict verdict;
+  if (cluster.answers().empty()) {
+    const std::string text = absl::StrCat("no node answers (", nodes.front().result.status.message(), ")");
+    verdict.findings = {{text, "Check --node, the nodes, and the network to them."}};
+    verdict.sentence = absl::StrCat("Not served: ", text, ".");
+    return verdict;
+  }
+  NodeNames serving, waiting;
+  for (const std::string& name : cluster.members()) {
+    const kv::v1::StatusResponse* const own = cluster.AnswerOf(name);
+    if (IsServing(cluster, name)) serving.insert(name);
+    if (own != nullptr && WaitsForPrimary(*own)) waiting.insert(name);
+  }
+  verdict.findings = FindingSearch(&cluster).Run();
+  const bool has_two_primaries = cluster.HasPrimaryMode() && serving.size() > 1;
+  if (!serving.empty()) {
+    verdict.level = has_two_primaries || std::ranges::any_of(verdict.findings, &Verdict::Finding::is_danger)
+                        ? Verdict::Level::kUnsafe
+                        : Verdict::Level::kSafe;
+  }
+  verdict.sentence = WriteSentence(cluster, verdict, serving, waiting);
+  verdict.serving.assign(serving.begin(), serving.end());
+  verdict.waiting.assign(waiting.begin(), waiting.end());
+  return verdict;
+}
+
+ExitCode ExitCodeOf(const Verdict& verdict) {
+  if (verdict.level == Verdict::Level::kSafe) return kExitDone;
+  return verdict.level == Verdict::Level::kUnsafe ? kExitUnsafe : kExitNotServed;
+}
+
+std::string FormatSentence(const Verdict& verdict, Colour colour) {
+  const Style style = verdict.level == Verdict::Level::kSafe     ? Style::kGood
+                      : verdict.level == Verdict::Level::kUnsafe ? Style::kBusy
+                                                                 : Style::kBad;
+  return Styled(Printable(verdict.sentence), style, colour) + "\n";
+}
+
+std::string FormatVerdict(const Verdict& verdict, Colour colour) {
+  std::string lines = FormatSentence(verdict, colour);
+  for (const Verdict::Finding& finding : verdict.findings) {
+    const bool is_in_sentence = &finding == &verdict.findings.front();
+    absl::StrAppend(&lines, is_in_sentence ? "" : Printable("Also, " + finding.text + ". "),
+                    Printable(finding.advice), "\n");
+  }
+  return lines;
+}
+
+Json VerdictJson(const Verdict& verdict) {
+  Json findings = Json::array();
+  for (const Verdict::Finding& finding : verdict.findings)
+    findings.push_back({{"text", finding.text}, {"advice", finding.advice}, {"danger", finding.is_danger}});
+  return {{"served", verdict.level != Verdict::Level::kNotServed},
+          {"safe", verdict.level == Verdict::Level::kSafe},
+          {"sentence", verdict.sentence},
+          {"findings", std::move(findings)},
+          {"serving", verdict.serving},
+          {"waiting", verdict.waiting}};
+}
+
+}  // namespace lamppost::cli

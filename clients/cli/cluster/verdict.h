@@ -1,0 +1,58 @@
+// Decides whether a cluster serves its application, and whether it is safe. `health`, `status` and the
+// console all show this verdict; docs/operations.md#health states its rules.
+//
+// Pure and thread-safe.
+#ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_VERDICT_H_
+#define LAMPPOST_CLIENTS_CLI_CLUSTER_VERDICT_H_
+
+#include <string>
+#include <vector>
+
+#include "clients/cli/io/exit_code.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cpp/client.h"
+
+namespace lamppost::cli {
+
+using StatusResult = client::Result<kv::v1::StatusResponse>;
+
+struct NodeStatus {
+  std::string address;  // host:port.
+  StatusResult result;
+};
+
+struct Verdict {
+  enum class Level { kSafe, kUnsafe, kNotServed };
+
+  struct Finding {
+    std::string text;       // A clause, such as "the disk of B is full".
+    std::string advice;     // Whole sentences.
+    bool is_danger = true;  // False: it needs attention, but the cluster can be safe.
+  };
+
+  Level level = Level::kNotServed;
+  // The level, the first finding, and which nodes serve. Like the findings, it repeats texts of the nodes, so
+  // escape it for a terminal.
+  std::string sentence;
+  std::vector<Finding> findings;  // The most urgent first.
+  // The ids of the nodes that run the application's commands, and of those whose Redis clients wait for a
+  // primary. A replica that passes its clients on is in neither list.
+  std::vector<std::string> serving;
+  std::vector<std::string> waiting;
+};
+
+// Judges a member that has not answered by the reports of its peers. REQUIRES: `nodes` is not empty.
+Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
+
+ExitCode ExitCodeOf(const Verdict& verdict);
+// Returns the sentence as a line.
+std::string FormatSentence(const Verdict& verdict, Colour colour);
+// Returns lines with the sentence, its advice, and the further findings.
+std::string FormatVerdict(const Verdict& verdict, Colour colour);
+// {"served", "safe", "sentence", "findings": [{"text", "advice", "danger"}, …], "serving", "waiting"}
+Json VerdictJson(const Verdict& verdict);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_CLUSTER_VERDICT_H_

@@ -1,0 +1,125 @@
+#include "clients/cli/cluster/verdict.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "google/protobuf/text_format.h"
+
+namespace lamppost::cli {
+namespace {
+
+class VerdictTest : public ::testing::Test {
+ protected:
+  // Returns a node that has served for an hour and is in sync with its peers. Each id is one letter, and is
+  // also the host. `more` overrides fields of the status, and `of_peers` those of each peer.
+  static NodeStatus Answer(char id, const std::string& peers, const std::string& more = "",
+                           const std::string& of_peers = "") {
+    NodeStatus node{std::string(1, id) + ":1", {}};
+    kv::v1::StatusResponse& status = node.result.response;
+    status.set_node_id(std::string(1, id));
+    Merge("state: NODE_STATE_SERVING uptime_ms: 3600000", &status);
+    Merge(more, &status);
+    for (const char peer_id : peers) {
+      kv::v1::PeerStatus* const peer = status.add_peers();
+      peer->set_node_id(std::string(1, peer_id));
+      peer->set_address("http://" + peer->node_id() + ":1");
+      Merge("state: PEER_STATE_LIVE health: HEALTH_IN_SYNC", peer);
+      Merge(of_peers, peer);
+    }
+    return node;
+  }
+  static void Merge(const std::string& text, google::protobuf::Message* message) {
+    EXPECT_TRUE(google::protobuf::TextFormat::MergeFromString(text, message)) << text;
+  }
+  static std::string Redis(const std::string& fields) {
+    return absl::StrCat(" redis { mode: REDIS_MODE_PRIMARY ", fields, " }");
+  }
+  static std::string Sentence(const std::vector<NodeStatus>& nodes) { return JudgeCluster(nodes).sentence; }
+
+  static constexpr char kLost[] = "state: PEER_STATE_DOWN health: HEALTH_UNREACHABLE ";
+  const std::string in_sync_ = Redis("primary: 'A' in_sync: ['A', 'B']");
+};
+
+TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
+  EXPECT_EQ(Sentence({Answer('A', "", "write_refusal: WRITE_REFUSAL_DISK_FULL disk_nearly_full: true")}),
+            "Not served: the disk of A is full; no node serves.");
+}
+
+TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
+  EXPECT_EQ(Sentence({Answer('A', "", "damage: 'bad block'")}),
+            "Served, but not safe: the store of A is damaged; A serves.");
+  EXPECT_EQ(
+      Sentence({Answer('A', "B"), Answer('B', "A", "state: NODE_STATE_FILLING set_aside: 'damaged-1'")}),
+      "Served, but not safe: B has not received all data yet; A serves.");
+  EXPECT_EQ(
+      Sentence({Answer('A', "B"), Answer('B', "A", "set_aside: 'damaged-1'")}),
+      "Served and safe: A and B serve and are in sync; however, B has set a damaged store aside, which may "
+      "hold writes that no member has.");
+}
+
+TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
+  NodeStatus hidden{"A:1", {}};
+  hidden.result.status = absl::UnavailableError("no route");
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({hidden, Answer('B', "A", in_sync_)})), kExitDone);
+  EXPECT_EQ(Sentence({hidden, Answer('B', "A", "", "impaired: true")}),
+            "Served, but not safe: A is starting, or has a full disk or a damaged store; B serves.");
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({hidden, Answer('B', "A", in_sync_, kLost)})), kExitNotServed);
+  EXPECT_EQ(Sentence({hidden}), "Not served: no node answers (no route).");
+}
+
+TEST_F(VerdictTest, StartingNodesAreNotCutOff) {
+  const std::string start = "state: NODE_STATE_DECIDING uptime_ms: 100";
+  const std::string unknown = absl::StrCat(kLost, "node_id: ''");
+  EXPECT_EQ(Sentence({Answer('A', "AB", start, unknown), Answer('B', "AB", start, unknown)}),
+            "Not served: A and B have just started, and are not connected yet; no node serves.");
+}
+
+TEST_F(VerdictTest, NamesEachCutOnce) {
+  NodeStatus a = Answer('A', "BC"), b = Answer('B', "AC");
+  for (NodeStatus* node : {&a, &b}) Merge(kLost, node->result.response.mutable_peers(1));
+  const Verdict verdict = JudgeCluster({a, b, Answer('C', "AB", "", kLost)});
+  EXPECT_EQ(FormatVerdict(verdict, Colour::kOff),
+            "Served, but not safe: C is cut off from A and B; A, B and C serve.\n"
+            "Check the network and the firewall between them.\n");
+}
+
+TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
+  const auto alone = [](const std::string& witness) {
+    return Sentence({Answer('A', "B", Redis("primary: 'A' in_sync: 'A' " + witness), kLost)});
+  };
+  const std::string start = "Served, but not safe: B is down or cut off; A serves";
+  EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' }"), start + ", and nothing is lost.");
+  EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' forced: true }"), start + ".");
+  EXPECT_EQ(alone(""), start + ".");
+}
+
+TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
+  const auto first_finding = [](const std::vector<NodeStatus>& nodes) {
+    const Verdict verdict = JudgeCluster(nodes);
+    return verdict.level == Verdict::Level::kUnsafe ? verdict.findings.at(0).text : verdict.sentence;
+  };
+  EXPECT_EQ(first_finding({Answer('A', "B", Redis("primary: 'A' in_sync: 'A'"))}),
+            "B is not in sync with the primary");
+  EXPECT_EQ(first_finding({Answer('A', "B", in_sync_ + Redis("witness { answers: true problem: 'why' }"))}),
+            "why");
+  EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_BEHIND lead_ms: 5000")}),
+            "A is behind by 5s");
+  EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_DIVERGED")}),
+            "A and B have the same writes, but different data");
+  EXPECT_EQ(first_finding({Answer('A', "B", "", "clock_offset_ms: -1500")}),
+            "the wall clocks of A and B differ by more than a second");
+  EXPECT_THAT(first_finding({Answer('A', "B", "redis { other_mode_members: 'B' }")}),
+              ::testing::StartsWith("the members have different Redis modes"));
+  EXPECT_EQ(first_finding({Answer('A', ""), Answer('B', "")}), "A does not know B as a member");
+  EXPECT_EQ(
+      first_finding({Answer('A', "B", "",
+                            "state: PEER_STATE_REFUSED health: HEALTH_UNREACHABLE detail: 'other cluster'")}),
+      "A cannot replicate to B (other cluster)");
+}
+
+}  // namespace
+}  // namespace lamppost::cli

@@ -1,0 +1,130 @@
+"""Tests `lamppost health` with real nodes in each set-up, and that `status` begins with the same verdict."""
+
+import re
+import subprocess
+
+from tests.redis.damage_test import damage_value, names, value_of
+from tests.redis.health_test import MIB, SmallDiskNode, enter_mount_namespace
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
+from tests.redis.three_hosts import run_ip, three_hosts
+from tests.support.nodes import (NOT_SERVED, PROGRAMS, SAFE, TIMEOUT_S, UNSAFE, VERDICTS, Node, cluster, reserve_port,
+                                 start, wait_for)
+
+LEVELS = {SAFE: "Served and safe", UNSAFE: "Served, but not safe", NOT_SERVED: "Not served"}
+
+
+def run(node, *words):
+    return subprocess.run([PROGRAMS.cli, "--node", node.address, *words], capture_output=True, text=True, check=False)
+
+
+class VerdictTest(ServerTest):
+    def await_verdict(self, node, exit_code, pattern):
+        """Waits until both commands give the verdict at this node. A warning about the test's disk may follow."""
+        sentence = re.compile(f"{LEVELS[exit_code]}: {pattern}(; however, the disk .*)?\\.\n")
+        for command, matches in ("health", sentence.fullmatch), ("status", sentence.match):
+            results = []
+
+            def has_verdict(command=command, matches=matches, results=results):
+                results[:] = [run(node, command)]
+                return results[0].returncode == exit_code and matches(results[0].stdout)
+
+            try:
+                wait_for(sentence.pattern, has_verdict)
+            except AssertionError as failure:
+                failure.add_note(str(results[0]))
+                raise
+
+
+class WithoutWitnessTest(VerdictTest):
+    def test_waits_for_a_single_node(self):
+        node = self.enterContext(Node("A"))
+        result = run(node, "health", "--wait", "100ms")
+        self.assertEqual(result.returncode, NOT_SERVED)
+        self.assertRegex(result.stdout, r"^Not served: no node answers \(.*connection refused.*\)\.\n$")
+        with subprocess.Popen([PROGRAMS.cli, "--node", node.address, "health", "--wait", f"{TIMEOUT_S}s"],
+                              stdout=subprocess.PIPE, text=True) as waiting:
+            node.start()
+            self.assertIn("only a backup survives", waiting.stdout.read())
+        self.assertEqual(waiting.returncode, SAFE)
+
+    def test_the_nodes_of_the_lab(self):
+        a, _, c = self.enterContext(cluster("ABC", "--enable-faults"))
+        self.await_verdict(a, SAFE, "A, B and C serve and are in sync")
+        a.cli("fault", "cut", "B", "C")
+        self.await_verdict(a, UNSAFE, "B and C do not reach each other; A, B and C serve")
+        a.cli("fault", "clear")
+        c.kill()
+        self.await_verdict(a, UNSAFE, "C is down or cut off; A and B serve")
+        verdict = a.json("health", exit_codes=[UNSAFE])
+        self.assertEqual((verdict["served"], verdict["safe"], verdict["serving"]), (True, False, ["A", "B"]))
+        for words in ["status"], ["status", "--all"]:
+            self.assertEqual(a.json(*words, exit_codes=[UNSAFE])["verdict"]["sentence"], verdict["sentence"])
+        c.start()
+        a.cli("health", "--wait", f"{TIMEOUT_S}s")
+
+    def test_a_pair_has_two_primaries_in_a_cut(self):
+        a, b = self.start_pair()
+        self.await_verdict(b, SAFE, ". serves, . is in sync, .*a cut would make two primaries.*")
+        a.cli("fault", "cut", "A", "B")
+        self.await_verdict(b, UNSAFE, "A and B do not reach each other; A and B each serve as a primary, .*same lock.*")
+
+    def test_independent_nodes(self):
+        a, b = self.start_pair(*INDEPENDENT)
+        self.await_verdict(a, SAFE, "A and B serve and are in sync")
+        b.kill()
+        self.await_verdict(a, UNSAFE, "B is down or cut off; A serves")
+
+    def test_a_node_whose_peer_has_never_started(self):
+        peer = f"127.0.0.1:{reserve_port()}"
+        node = self.launch(RedisNode("A", "--peers", peer, "--redis-wait", "forever"))
+        self.await_verdict(node, NOT_SERVED, f"{peer} is down or cut off; A waits for a primary")
+
+    def test_full_disks(self):
+        enter_mount_namespace()
+        a, b = self.enterContext(cluster("AB", kind=SmallDiskNode))
+        b.add_ballast(12 * MIB)
+        self.await_verdict(a, UNSAFE, "the disk of B is full; A serves")
+        wait_for("A to report B", lambda: a.json("status")["peers"][0]["impaired"])
+        a.add_ballast(12 * MIB)
+        self.await_verdict(a, NOT_SERVED, "the disk of A is full; no node serves")
+
+    def test_a_damaged_store(self):
+        node = self.start_node("--scrub-interval", "1s")
+        self.connect(node).pipeline(*(("SET", name, value_of(name)) for name in names("key")))
+        node.stop()
+        start(node)  # Turns the write-ahead log into a table.
+        damage_value(node, "key150")
+        self.await_verdict(node, UNSAFE, "the store of A is damaged; A serves")
+
+
+class WithWitnessTest(VerdictTest):
+    def setUp(self):
+        self.a, self.b, self.w, self.router = self.enterContext(three_hosts())
+        self.await_verdict(self.a, SAFE, "A serves, B is in sync, and the witness lets either go on alone")
+
+    def test_a_cut(self):
+        with self.router.cut(self.a, self.b):
+            for node in self.a, self.b:
+                self.await_verdict(node, UNSAFE,
+                                   "A and B do not reach each other; A serves, B waits, and nothing is lost")
+            self.a.kill()
+            self.await_verdict(self.b, NOT_SERVED,
+                               "A is down or cut off; B waits, because the witness has let A serve alone")
+            self.assertNotIn("--force", str(self.b.json("health", exit_codes=VERDICTS)))
+        self.a.start()
+        self.b.cli("health", "--wait", f"{TIMEOUT_S}s")
+
+    def test_a_dead_peer(self):
+        self.a.kill()
+        self.await_verdict(self.b, UNSAFE, "A is down or cut off; B serves, and nothing is lost")
+
+    def test_a_dead_witness_and_then_a_dead_peer(self):
+        self.w.kill()
+        self.await_verdict(self.b, UNSAFE, f"the witness {self.w.url} does not answer.*; A serves")
+        self.b.kill()
+        self.await_verdict(self.a, NOT_SERVED, "B is down or cut off; A waits, because the witness is unavailable")
+
+    def test_a_caller_that_reaches_only_the_replica(self):
+        run_ip(f"rule add priority 1 iif lo to {self.a.host} blackhole")
+        self.assertEqual(run(self.a, "health").returncode, NOT_SERVED)
+        self.await_verdict(self.b, SAFE, "A serves, B is in sync, and the witness lets either go on alone")
