@@ -42,6 +42,7 @@ int RunVerb(Context* context) {
                                             {Verb::kImport, RunImport},
                                             {Verb::kExport, RunExport},
                                             {Verb::kRescue, RunRescue},
+                                            {Verb::kSetup, RunSetup},
                                             {Verb::kMember, RunMember},
                                             {Verb::kHandOver, RunHandOver},
                                             {Verb::kWatch, RunWatch},
@@ -75,8 +76,8 @@ std::string WithoutPasswords(std::string text) {
 
 }  // namespace
 
-int Run(int argc, const char* const* argv, const Io& io) {
-  const ParsedArguments parsed = ParseArguments(argc, argv);
+int Run(int argc, const char* const* argv, const Io& io, const HostDefaults& defaults) {
+  const ParsedArguments parsed = ParseArguments(argc, argv, defaults);
   *io.out << parsed.output << std::flush;
   *io.err << WithoutPasswords(parsed.error) << std::flush;
   if (!parsed.arguments) return parsed.exit_code;

@@ -533,6 +533,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   AddOtherVerbs(app.get(), raw);
   AddHealthVerbs(app.get(), raw);
   AddRedisVerbs(app.get(), raw);
+  AddSetupVerb(app.get(), &raw->arguments.setup);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
   AddSnapshotVerbs(app.get(), &raw->arguments.snapshot);
@@ -710,7 +711,8 @@ absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
   return absl::OkStatus();
 }
 
-ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb) {
+ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb,
+                      const HostDefaults& defaults) {
   static const auto* const kCommands = new std::map<std::string, Verb>{{"put", Verb::kPut},
                                                                        {"get", Verb::kGet},
                                                                        {"del", Verb::kDelete},
@@ -735,6 +737,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"import", Verb::kImport},
                                                                        {"export", Verb::kExport},
                                                                        {"watch", Verb::kWatch},
+                                                                       {"setup", Verb::kSetup},
                                                                        {"member", Verb::kMember},
                                                                        {"hand-over", Verb::kHandOver},
                                                                        {"call", Verb::kCall},
@@ -766,6 +769,10 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   auto nodes = ParseAddresses(raw.nodes);
   if (!nodes.ok()) return UsageError(absl::StrCat("--node: ", nodes.status().message()));
   arguments.nodes = *std::move(nodes);
+  if (!IsAboutFunctions(arguments.verb)) {
+    const NodeChoice choice = app.count("--node") > 0 ? NodeChoice::kNamed : NodeChoice::kDefault;
+    ApplyHostDefaults(defaults, choice, &arguments.nodes, &arguments.security);
+  }
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());
   }
@@ -827,7 +834,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
 
 }  // namespace
 
-ParsedArguments ParseArguments(int argc, const char* const* argv) {
+ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefaults& defaults) {
   RawArguments raw;
   const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
   try {
@@ -847,7 +854,7 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
   if (verb->get_name() == "help") return Help(raw.help_topic);
   if (verb->get_name() == "completion") return Completion(raw.shell);
   const std::string name = verb->get_name();
-  return Check(*app, std::move(raw), name);
+  return Check(*app, std::move(raw), name, defaults);
 }
 
 }  // namespace lamppost::cli

@@ -12,8 +12,10 @@
 #include "absl/status/statusor.h"
 #include "clients/cli/arguments/conflict_arguments.h"
 #include "clients/cli/arguments/function_arguments.h"
+#include "clients/cli/arguments/host_defaults.h"
 #include "clients/cli/arguments/map_arguments.h"
 #include "clients/cli/arguments/security_arguments.h"
+#include "clients/cli/arguments/setup_arguments.h"
 #include "clients/cli/arguments/trace_arguments.h"
 #include "clients/cpp/admin_client.h"
 #include "services/common/address.h"
@@ -119,6 +121,7 @@ enum class Verb {
   kDump,
   kImport,
   kExport,
+  kSetup,
   kMember,
   kHandOver,
   kWatch,
@@ -203,6 +206,7 @@ struct Arguments {
   std::string exec;                           // For watch. Empty: print the events.
   std::string watch_file;                     // For watch: the progress file. Empty: none.
 
+  SetupRequest setup;             // For setup.
   RedisArguments redis;           // For import and export.
   SnapshotArguments snapshot;     // For snapshot.
   RescueArguments rescue;         // For rescue.
@@ -226,7 +230,7 @@ struct ParsedArguments {
 
 // Parses main()'s arguments and the environment variables LAMPPOST_NODE, LAMPPOST_SERVER, LAMPPOST_TOKEN,
 // LAMPPOST_TOKEN_FILE and LAMPPOST_TLS_….
-ParsedArguments ParseArguments(int argc, const char* const* argv);
+ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefaults& defaults = {});
 
 }  // namespace lamppost::cli
 

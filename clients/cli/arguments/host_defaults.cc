@@ -1,0 +1,37 @@
+#include "clients/cli/arguments/host_defaults.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "clients/cli/io/files.h"
+#include "clients/cli/setup/settings.h"
+
+namespace lamppost::cli {
+
+HostDefaults ReadHostDefaults(const std::string& path) {
+  Settings settings = ParseSettings(ReadFile(path).value_or(""));
+  const auto if_readable = [](const std::string& file) {
+    return access(file.c_str(), R_OK) == 0 ? file : "";
+  };
+  return {ParseAddresses(settings["LAMPPOST_NODE"]).value_or(std::vector<Address>()),
+          if_readable(settings["LAMPPOST_TLS_CA"]), if_readable(settings["LAMPPOST_TOKEN_FILE"])};
+}
+
+void ApplyHostDefaults(const HostDefaults& defaults, NodeChoice choice, std::vector<Address>* nodes,
+                       SecurityArguments* security) {
+  if (defaults.nodes.empty()) return;
+  if (choice == NodeChoice::kDefault) *nodes = defaults.nodes;
+  const char* const token = std::getenv("LAMPPOST_TOKEN");
+  const bool has_identity = !security->files.certificate.empty() || !security->token_file.empty() ||
+                            (token != nullptr && *token != '\0');
+  const bool is_https =
+      std::ranges::all_of(*nodes, [](const Address& node) { return node.scheme == AddressScheme::kHttps; });
+  if (!is_https || defaults.authorities.empty() || !security->files.authorities.empty()) return;
+  if (has_identity && choice == NodeChoice::kNamed) return;
+  security->files.authorities = defaults.authorities;
+  if (!has_identity) security->token_file = defaults.token_file;
+}
+
+}  // namespace lamppost::cli

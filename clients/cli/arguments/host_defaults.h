@@ -1,0 +1,38 @@
+// Lets a command reach the node of its own host without options, after `lamppost setup`.
+#ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_HOST_DEFAULTS_H_
+#define LAMPPOST_CLIENTS_CLI_ARGUMENTS_HOST_DEFAULTS_H_
+
+#include <string>
+#include <vector>
+
+#include "clients/cli/arguments/security_arguments.h"
+#include "services/common/address.h"
+
+namespace lamppost::cli {
+
+// Empty members give no default.
+struct HostDefaults {
+  std::vector<Address> nodes;
+  std::string authorities;  // A path.
+  std::string token_file;
+};
+
+// Reads the settings LAMPPOST_NODE, LAMPPOST_TLS_CA and LAMPPOST_TOKEN_FILE. Leaves out all that the user
+// cannot read, because the node creates its files only when it starts, and some commands need no node.
+HostDefaults ReadHostDefaults(const std::string& path);
+
+enum class NodeChoice { kDefault, kNamed };
+
+// | the command names | it uses                                                              |
+// |-------------------|----------------------------------------------------------------------|
+// | no node           | the host's node; also its authority and token, unless it has its own |
+// | only https://     | the host's authority and token, unless it has any security option    |
+// | any other address | no default                                                           |
+//
+// The token is used only together with the host's authority, so only servers of this cluster receive it.
+void ApplyHostDefaults(const HostDefaults& defaults, NodeChoice choice, std::vector<Address>* nodes,
+                       SecurityArguments* security);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_ARGUMENTS_HOST_DEFAULTS_H_

@@ -1,0 +1,74 @@
+#include "clients/cli/arguments/host_defaults.h"
+
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <fstream>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "clients/cli/arguments/arguments.h"
+#include "clients/cli/testing/arguments_fixture.h"
+
+namespace lamppost::cli {
+namespace {
+
+class HostDefaultsTest : public ArgumentsFixture {
+ protected:
+  // Returns the URL of the first node, the authority and the token file of the command.
+  std::string ConnectionOf(std::vector<const char*> words) const {
+    words.insert(words.begin(), "lamppost");
+    const ParsedArguments parsed = ParseArguments(static_cast<int>(words.size()), words.data(), defaults_);
+    if (!parsed.arguments) return parsed.error;
+    const SecurityArguments& security = parsed.arguments->security;
+    return absl::StrCat(parsed.arguments->nodes[0].Url(security.transport), " ", security.files.authorities,
+                        " ", security.token_file);
+  }
+
+  HostDefaults defaults_{{{AddressScheme::kHttps, "127.0.0.1", 8100}}, "host.crt", "host.token"};
+};
+
+TEST_F(HostDefaultsTest, CommandWithoutOptionsIsTheAdminOfTheHostsCluster) {
+  EXPECT_EQ(ConnectionOf({"get", "x"}), "https://127.0.0.1:8100 host.crt host.token");
+  EXPECT_EQ(ConnectionOf({"--node", "https://10.0.0.2:8000", "get", "x"}),
+            "https://10.0.0.2:8000 host.crt host.token");
+}
+
+TEST_F(HostDefaultsTest, CommandsOfTheLabsStayInPlainText) {
+  EXPECT_EQ(ConnectionOf({"--node", "http://127.0.0.1:8000", "put", "x", "10"}), "http://127.0.0.1:8000  ");
+  EXPECT_EQ(ConnectionOf({"put", "x", "10", "--node", "127.0.0.1:8001"}), "http://127.0.0.1:8001  ");
+  EXPECT_EQ(ConnectionOf({"call", "add", "a=1", "b=2"}), "http://127.0.0.1:8000  ");
+  setenv("LAMPPOST_NODE", "127.0.0.1:8002", 1);
+  EXPECT_EQ(ConnectionOf({"get", "x"}), "http://127.0.0.1:8002  ");
+}
+
+TEST_F(HostDefaultsTest, TokenGoesOnlyWithTheHostsAuthority) {
+  EXPECT_EQ(ConnectionOf({"--tls-ca", "other.crt", "get", "x"}), "https://127.0.0.1:8100 other.crt ");
+  EXPECT_EQ(ConnectionOf({"--node", "https://other:8000", "--tls-ca", "other.crt", "get", "x"}),
+            "https://other:8000 other.crt ");
+  defaults_.authorities = "";
+  EXPECT_EQ(ConnectionOf({"--node", "https://other:8000", "get", "x"}), "https://other:8000  ");
+}
+
+TEST_F(HostDefaultsTest, OwnIdentityReplacesTheToken) {
+  EXPECT_EQ(ConnectionOf({"--token-file", "app", "get", "x"}), "https://127.0.0.1:8100 host.crt app");
+  EXPECT_EQ(ConnectionOf({"--token-file", "app", "--node", "https://other:8000", "get", "x"}),
+            "https://other:8000  app");
+  setenv("LAMPPOST_TOKEN", "own", 1);
+  EXPECT_EQ(ConnectionOf({"get", "x"}), "https://127.0.0.1:8100 host.crt ");
+  unsetenv("LAMPPOST_TOKEN");
+}
+
+TEST_F(HostDefaultsTest, MissingFilesGiveNoDefault) {
+  const std::string path = ::testing::TempDir() + "client.env";
+  defaults_ = ReadHostDefaults(path);
+  EXPECT_EQ(ConnectionOf({"get", "x"}), "http://127.0.0.1:8000  ");
+  std::ofstream(path) << "LAMPPOST_NODE=https://127.0.0.1:8100\nLAMPPOST_TLS_CA=" << path
+                      << "\nLAMPPOST_TOKEN_FILE=/missing\n";
+  defaults_ = ReadHostDefaults(path);
+  EXPECT_EQ(ConnectionOf({"get", "x"}), "https://127.0.0.1:8100 " + path + " ");
+}
+
+}  // namespace
+}  // namespace lamppost::cli

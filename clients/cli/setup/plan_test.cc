@@ -1,0 +1,292 @@
+#include "clients/cli/setup/plan.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
+#include "clients/cli/setup/settings.h"
+#include "services/security/access.h"
+
+namespace lamppost::cli {
+namespace {
+
+using ::testing::AllOf;
+using ::testing::Contains;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::Not;
+
+// A host in a network of such hosts. A host that is not in the network is off.
+struct FakeHost : SetupHost {
+  std::optional<std::string> Read(const std::string& path) override {
+    return files.contains(path) ? std::optional(files[path]) : std::nullopt;
+  }
+  std::vector<std::string> List(const std::string& folder) override {
+    std::set<std::string> names;
+    for (const auto& [path, text] : files) {
+      absl::string_view rest = path;
+      if (absl::ConsumePrefix(&rest, folder + "/")) names.emplace(rest.substr(0, rest.find('/')));
+    }
+    return {names.begin(), names.end()};
+  }
+  bool HasAddress(const std::string& host) override { return addresses.contains(host); }
+  absl::Status CheckPortIsFree(int port) override {
+    return ports.contains(port) ? absl::UnavailableError(absl::StrCat(port, " is in use")) : absl::OkStatus();
+  }
+  absl::StatusOr<bool> IsListening(const Address& address) override {
+    if (!network->contains(address.host)) return absl::UnavailableError("no route");
+    return network->at(address.host).ports.contains(address.port);
+  }
+  absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) override {
+    if (!IsLoopback(address.host) && !network->contains(address.host))
+      return absl::UnavailableError("no route");
+    const FakeHost& host = IsLoopback(address.host) ? *this : network->at(address.host);
+    if (!host.running || host.running->secrets.secret != secret)
+      return absl::UnavailableError("no handshake");
+    const Layout& layout = host.running->layout;
+    return ServerFacts{host.running->self.id, layout.redis_port != 0, layout.witness.has_value()};
+  }
+  absl::StatusOr<std::string> AskUserForSecret() override { return typed; }
+  absl::StatusOr<std::string> AskUserForPassword() override { return typed; }
+
+  std::map<std::string, FakeHost>* network = nullptr;
+  std::set<std::string> addresses;
+  std::map<std::string, std::string> files;
+  std::set<int> ports;
+  std::optional<SetupPlan> running;
+  std::string typed;
+};
+
+class SetupPlanTest : public ::testing::Test {
+ protected:
+  SetupPlanTest() {
+    for (const char* name : {"a", "b", "w"}) Replace(name);
+    request_.hosts = {"a", "b"};
+    request_.witness = "w";
+    request_.redis_port = 6379;
+  }
+
+  void Replace(const std::string& name) {
+    FakeHost& host = hosts_[name] = FakeHost();
+    host.network = &hosts_;
+    host.addresses = {name};
+  }
+
+  // With a secret, the host joins.
+  absl::StatusOr<SetupPlan> Plan(const std::string& name, const std::string& secret) {
+    SetupRequest request = request_;
+    request.joins = !secret.empty();
+    if (request.joins) hosts_[name].typed = secret;
+    return PlanSetup(request, &hosts_[name]);
+  }
+
+  SetupPlan Install(const std::string& name, const std::string& secret = "") {
+    const SetupPlan plan = Plan(name, secret).value();
+    FakeHost& host = hosts_[name];
+    for (const SetupFile& file : plan.files) host.files[file.path] = file.text;
+    host.ports = {plan.self.address.port, plan.layout.redis_port};
+    host.running = plan;
+    return plan;
+  }
+
+  SetupPlan InstallAll() {
+    const SetupPlan first = Install("a");
+    for (const Server& server : first.layout.Servers()) {
+      if (server.id != "A") Install(server.address.host, first.SecretFor(server));
+    }
+    return first;
+  }
+
+  std::string RefusalAt(const std::string& name, const std::string& secret = "") {
+    return std::string(Plan(name, secret).status().message());
+  }
+
+  bool Accepts(const std::string& name, const std::string& password) {
+    return security::AccessList::Parse(hosts_[name].files[kAccessPath]).value().FindByToken(password) !=
+           nullptr;
+  }
+
+  static std::vector<std::string> CommandsOf(const SetupPlan& plan) {
+    std::vector<std::string> lines;
+    for (const auto& words : plan.commands) lines.push_back(absl::StrJoin(words, " "));
+    return lines;
+  }
+
+  std::map<std::string, FakeHost> hosts_;
+  SetupRequest request_;
+};
+
+TEST_F(SetupPlanTest, NodesShareTheSecretAndThePassword) {
+  const SetupPlan first = InstallAll();
+  EXPECT_EQ(first.CommandFor(first.layout.nodes[1]),
+            "lamppost setup a b --witness w --redis-port 6379 --join");
+  EXPECT_EQ(hosts_["a"].files[kSecretPath], hosts_["b"].files[kSecretPath]);
+  EXPECT_TRUE(Accepts("b", first.new_password));
+  Settings settings = ParseSettings(hosts_["b"].files["/etc/lamppost/kv-B.env"]);
+  EXPECT_EQ(settings["LAMPPOST_KV_PEERS"], "https://a:8000,https://b:8000");
+  EXPECT_EQ(settings["LAMPPOST_KV_REDIS_WITNESS"], "https://w:8000");
+  EXPECT_THAT(CommandsOf(first),
+              ElementsAre(HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer")));
+}
+
+TEST_F(SetupPlanTest, WitnessGetsOnlyItsOwnSecretAndNoBackup) {
+  const SetupPlan first = Install("a");
+  EXPECT_THAT(RefusalAt("w"), HasSubstr("run the command at a node first"));
+  EXPECT_THAT(RefusalAt("w", first.secrets.Text()), HasSubstr("must not get the secret of the nodes"));
+  const std::string secret = first.SecretFor(*first.layout.witness);
+  EXPECT_THAT(RefusalAt("b", secret), HasSubstr("cannot use the secret of the witness"));
+  EXPECT_THAT(CommandsOf(Install("w", secret)), Not(Contains(HasSubstr("backup"))));
+  EXPECT_EQ(hosts_["w"].files[kSecretPath], first.secrets.secret.ForWitness().Text() + "\n");
+  EXPECT_FALSE(hosts_["w"].files.contains(kAccessPath));
+}
+
+TEST_F(SetupPlanTest, KeptPasswordReachesTheOtherNodeAsAHash) {
+  request_.keeps_password = true;
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("password is empty"));
+  hosts_["a"].typed = "it's 100% $ecret";
+  EXPECT_EQ(InstallAll().new_password, "");
+  EXPECT_TRUE(Accepts("b", "it's 100% $ecret"));
+  EXPECT_THAT(hosts_["b"].files[kAccessPath], Not(HasSubstr("$ecret")));
+  EXPECT_EQ(RefusalAt("a"), "");
+  hosts_["a"].typed = "another";
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("already has another password"));
+}
+
+TEST_F(SetupPlanTest, RejectsEachTruncationAndTypingErrorOfTheSecret) {
+  const std::string secret = Install("a").secrets.Text();
+  for (size_t i = 1; i < secret.size(); ++i) {
+    std::string mistyped = secret;
+    mistyped[i] = secret[i] == 'a' ? 'b' : 'a';
+    EXPECT_THAT(RefusalAt("b", secret.substr(0, i)), HasSubstr("incomplete")) << i;
+    EXPECT_THAT(RefusalAt("b", mistyped), HasSubstr("typing error")) << i;
+  }
+  EXPECT_EQ(RefusalAt("b", " " + secret + "\r\n"), "");
+}
+
+TEST_F(SetupPlanTest, RefusesTakenPorts) {
+  hosts_["a"].ports = {6379};
+  EXPECT_THAT(RefusalAt("a"), AllOf(HasSubstr("6379 is in use"), HasSubstr("your Redis")));
+  hosts_["a"].ports = {8000};
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("8000 is in use"));
+  request_.hosts[0] = "a:8100";
+  EXPECT_THAT(Install("a").layout.Command(), HasSubstr("setup a:8100 b "));
+}
+
+TEST_F(SetupPlanTest, RefusesWrongAddresses) {
+  for (const auto& [hosts, reason] : std::vector<std::pair<std::vector<std::string>, std::string>>{
+           {{"typo", "b"}, "none of these addresses"},
+           {{"a", "typo"}, "cannot reach typo:8000"},
+           {{"a", "w"}, "named twice"},
+           {{"localhost", "b"}, "other hosts cannot reach"},
+           {{"a", "b,c"}, "not the address of a host"},
+           {{"a", "http://b:8000"}, "not the address of a host"},
+           {{"a", "b:6379"}, "must differ"},
+           {{"a", "b", "c"}, "name two hosts"}}) {
+    request_.hosts = hosts;
+    EXPECT_THAT(RefusalAt("a"), HasSubstr(reason));
+  }
+  request_.hosts = {"a", "b"};
+  hosts_["a"].addresses.insert("w");
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("a host of their own"));
+}
+
+TEST_F(SetupPlanTest, HostBehindNatNamesItself) {
+  hosts_["a"].addresses = {"private"};
+  request_.id = "C";
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("there is no host C"));
+  request_.id = "A";
+  const SetupPlan plan = Install("a");
+  EXPECT_THAT(plan.CommandFor(*plan.layout.witness), HasSubstr("--join --id W"));
+}
+
+TEST_F(SetupPlanTest, JoinsOnlyTheClusterThatTheCommandDescribes) {
+  const std::string secret = Install("a").secrets.Text();
+  const JoinSecret foreign{security::Secret::Make().value(), "app read\n"};
+  EXPECT_THAT(RefusalAt("b", foreign.Text()), HasSubstr("no other node answers with this secret"));
+  request_.hosts = {"b", "a"};
+  EXPECT_THAT(RefusalAt("b", secret), HasSubstr("another order"));
+  request_.hosts = {"a", "b"};
+  request_.witness = "";
+  EXPECT_THAT(RefusalAt("b", secret), HasSubstr("use the command that"));
+}
+
+TEST_F(SetupPlanTest, RefusesOtherInstallations) {
+  hosts_["a"].files = {{"/etc/lamppost/kv-east.env", "LAMPPOST_KV_PORT=8001\n"}};
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("kv-east.env belongs to a node that was set up by hand"));
+  hosts_["a"].files = {{"/var/lib/lamppost/kv-A/CURRENT", ""}};
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("kv-A has the data of an earlier installation"));
+  hosts_["a"].files.clear();
+  InstallAll();
+  const JoinSecret foreign{security::Secret::Make().value(), "app read\n"};
+  EXPECT_THAT(RefusalAt("b", foreign.Text()), HasSubstr("already has another secret"));
+  request_.witness = "";
+  EXPECT_THAT(RefusalAt("a"),
+              HasSubstr("already set up with 'lamppost setup a b --witness w --redis-port 6379'"));
+}
+
+TEST_F(SetupPlanTest, SecondRunWritesNothingAndKnowsTheSameSecret) {
+  const SetupPlan first = InstallAll();
+  EXPECT_THAT(Install("w", first.SecretFor(*first.layout.witness)).files, IsEmpty());
+  const SetupRequest same = request_;
+  for (const SetupRequest& request : {same, SetupRequest()}) {
+    request_ = request;
+    const SetupPlan again = Install("b");
+    EXPECT_THAT(again.files, IsEmpty());
+    EXPECT_THAT(CommandsOf(again), Not(Contains(HasSubstr("restart"))));
+    EXPECT_EQ(again.layout.Command(), first.layout.Command());
+    EXPECT_EQ(again.secrets.Text(), first.secrets.Text());
+    EXPECT_EQ(again.new_password, "");
+  }
+}
+
+TEST_F(SetupPlanTest, CompletesAnInterruptedRun) {
+  const SetupPlan first = Plan("a", "").value();
+  for (size_t written = 1; written < first.files.size(); ++written) {
+    Replace("a");
+    for (size_t i = 0; i < written; ++i) hosts_["a"].files[first.files[i].path] = first.files[i].text;
+    EXPECT_EQ(Install("a").secrets.secret, first.secrets.secret);
+    EXPECT_EQ(hosts_["a"].files.size(), first.files.size());
+  }
+}
+
+TEST_F(SetupPlanTest, ReplacedFirstHostJoinsInsteadOfStartingASecondCluster) {
+  const SetupPlan first = InstallAll();
+  hosts_["b"].files[kAccessPath] += "later read\n";
+  Replace("a");
+  hosts_.erase("w");
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("a server already runs at b:8000"));
+  hosts_["a"].files = {{"/var/lib/lamppost/kv-A/CURRENT", ""}};
+  Install("a", Install("b").SecretFor(first.self));
+  EXPECT_EQ(hosts_["a"].files[kSecretPath], hosts_["b"].files[kSecretPath]);
+  EXPECT_EQ(hosts_["a"].files[kAccessPath], hosts_["b"].files[kAccessPath]);
+}
+
+TEST_F(SetupPlanTest, AddsAWitnessWhileTheOtherNodeRunsAndKeepsOwnSettings) {
+  request_.witness = "";
+  InstallAll();
+  std::string& text = hosts_["a"].files["/etc/lamppost/kv-A.env"];
+  text += "# Ours.\nLAMPPOST_KV_METRICS_PORT = '9100'";
+  const std::string before = text;
+  request_.witness = "typo";
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("cannot reach typo"));
+  request_.witness = "w";
+  EXPECT_THAT(CommandsOf(Install("a")), Contains("systemctl restart lamppost-kv@A"));
+  EXPECT_EQ(text, before + "\nLAMPPOST_KV_REDIS_WITNESS=https://w:8000\n");
+  EXPECT_EQ(ParseSettings(text)["LAMPPOST_KV_METRICS_PORT"], "9100");
+  request_.witness = "w:8001";
+  Install("a");
+  EXPECT_EQ(text, before + "\nLAMPPOST_KV_REDIS_WITNESS=https://w:8001\n");
+  hosts_["a"].running.reset();
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("no other node answers"));
+}
+
+}  // namespace
+}  // namespace lamppost::cli
