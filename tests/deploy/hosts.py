@@ -5,6 +5,7 @@ thread-safe, except for Host.run.
 """
 
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -13,8 +14,8 @@ import time
 import zlib
 
 SUITE = "bookworm"
-# Added to a minimal Debian: systemd, the usual tools of a cloud image, and the packages that docs/two-hosts.md
-# installs, because a test host cannot reach a repository.
+# Added to a minimal Debian: systemd, the usual tools of a cloud image, and a Redis, because a test host cannot
+# reach a repository.
 PACKAGES = "systemd,systemd-sysv,dbus,iproute2,bash-completion,curl,openssh-server,sudo,redis-tools"
 NETWORK = "10.77.{}."
 
@@ -162,6 +163,27 @@ class Host:
             raise AssertionError(f"{self.name}: '{script}' failed with exit status {done.returncode}:\n{done.stdout}")
         return done.stdout
 
+    def converse(self, script, prompt, answer, limit_s=120):
+        """As run, but in a terminal, where the answer is typed after the prompt. Returns all that it shows."""
+        terminal, device = os.openpty()
+        shown, end = b"", time.monotonic() + limit_s
+        with subprocess.Popen(self._shell(script), stdin=device, stdout=device, stderr=device) as process:
+            os.close(device)
+            try:
+                while select.select([terminal], [], [], max(0, end - time.monotonic()))[0]:
+                    shown += os.read(terminal, 4096)
+                    if shown.endswith(prompt.encode()):
+                        os.write(terminal, answer.encode() + b"\n")
+                process.kill()
+            except OSError:
+                pass  # The script has ended, and has closed the terminal.
+            finally:
+                os.close(terminal)
+        text = shown.decode().replace("\r\n", "\n")
+        if process.returncode != 0:
+            raise AssertionError(f"{self.name}: '{script}' failed with exit status {process.returncode}:\n{text}")
+        return text
+
     def ask(self, script, limit_s=120):
         """Returns the stdout of the script, whether it succeeds or not."""
         return subprocess.run(
@@ -285,6 +307,15 @@ class Hosts:
             raise Unusable("cannot create a loop device: " + made.stdout.strip())
         self._devices[name] = made.stdout.strip()
         return [(self._devices[name], self._devices[name])]
+
+    def replace(self, name):
+        """Destroys a host without a disk of its own, and boots a fresh one with its address."""
+        old = self._by_name[name]
+        old.power_off()
+        shutil.rmtree(old.directory)
+        _run(["cp", "-a", "--reflink=auto", base_image(self._cache), old.directory])
+        self._by_name[name] = Host(name, old.address, old.directory, self.bridge, [], self._boot_limit_s)
+        self._by_name[name].boot()
 
     def device(self, name):
         """Returns the path of the host's block device. It is the same on the host and on this machine."""

@@ -208,7 +208,7 @@ class PackageTest(unittest.TestCase):
         self.host.write("/etc/lamppost/rpc.env", "LAMPPOST_RPC_PORT=5000\nLAMPPOST_RPC_FUNCTIONS_DIR=/usr/local/lib/functions\n")
         self.host.run("systemctl enable --now lamppost-rpc")
         self.assertIn("3", self.host.run("lamppost call add a=1 b=2"))
-        self.assertIn("lamppost", self.host.run("lamppost call who -o json"))
+        self.assertIn('"lamppost-rpc"', self.host.run("lamppost call who -o json"))
         before = self.host.run("systemctl show -P MainPID lamppost-rpc").strip()
         self.host.run("systemctl kill -s KILL lamppost-rpc")
         hosts.wait_for(
@@ -235,6 +235,15 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.run("/usr/local/bin/lamppost get x").strip(), "10")
         self.host.run("systemctl cat lamppost-backup.timer && systemctl start lamppost-backup")
         self.assertEqual(len(self.backups()), 1)
+
+    def test_setup_works_with_the_archive_and_a_strict_umask(self):
+        self.host.copy_in(ARCHIVE, "/root/" + os.path.basename(ARCHIVE))
+        self.addCleanup(self.host.ask, """systemctl disable --now lamppost-kv@A lamppost-backup.timer
+            find /usr/local -name '*lamppost*' | xargs rm -rf""")
+        (block,) = blocks_of("packages", "The archive as a service")
+        self.host.run("cd /root; set -e\n" + block[:block.index("install -D")])
+        self.host.run(f"umask 077; /usr/local/bin/lamppost setup {self.host.address}:8100")
+        self.host.run("/usr/local/bin/lamppost health --wait 1m")
 
     def test_units_are_valid_and_hardened(self):
         self.install()

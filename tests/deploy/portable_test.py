@@ -115,7 +115,7 @@ class ArchiveContentsTest(unittest.TestCase):
         self.assertIn('.SS "tls init"', (self.tree / "share/man/man1/lamppost.1").read_text())
 
     def test_help_lists_all_sample_settings(self):
-        for program, file in [("lamppost-kv", "kv.env"), ("lamppost-kv", "witness.env"), ("lamppost-rpc", "rpc.env")]:
+        for program, file in [("lamppost-kv", "kv.env"), ("lamppost-rpc", "rpc.env")]:
             names = re.findall(r"(?m)^#?(LAMPPOST_\w+)=", (self.tree / "share/doc/lamppost/examples" / file).read_text())
             self.assertTrue(names)
             known = output_of(self.tree / "bin" / program, "--help")

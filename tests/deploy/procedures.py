@@ -17,18 +17,37 @@ def blocks_of(page, section):
     return blocks
 
 
-def perform(cluster, block, nodes="ABC", witness=""):
-    """Runs the lines below each comment "# at NODE" or "# at each host" there, and returns their output.
+def with_addresses(cluster, text, nodes):
+    """Replaces the example addresses with those of the nodes' hosts."""
+    addresses = {ADDRESSES[node]: cluster.host(node).address for node in nodes}
+    return re.sub(r"\b10\.0\.0\.\d+", lambda example: addresses[example.group()], text)
 
-    `cluster.host(node)` is the host of each of the nodes. The shell's variable ID is the name of the host's node.
-    `witness` names a further host, which "each host" does not include.
+
+def invitations_in(output):
+    """Returns the command and the secret that `lamppost setup` has printed for each other host, by its id."""
+    found = re.findall(r"(?m) (\w)\), run:\n  (.+)\nIt asks for this secret:\n  (.+)$", output)
+    return {node: (command, secret) for node, command, secret in found}
+
+
+def perform(cluster, block, nodes="ABC", witness=""):
+    """Runs the lines below each comment such as "# at A", "# at A, B and W" or "# at each host" there.
+
+    Returns their output. `cluster.host(node)` is the host of each of the nodes. The shell's variable ID is the name of
+    the host's node. `witness` names a further host, which "each host" does not include. If an earlier `lamppost setup`
+    of the block has printed a command, that command gets its secret typed in.
     """
-    addresses = {ADDRESSES[node]: cluster.host(node).address for node in nodes + witness}
-    block = re.sub(r"\b10\.0\.0\.\d+", lambda example: addresses[example.group()], block)
-    parts = re.split(r"(?m)^# at ([ABCW]|each host)\n", block)
+    parts = re.split(r"(?m)^# at (.+)\n", with_addresses(cluster, block, nodes + witness))
     assert parts[0] == "", parts[0]
-    return "".join(
-        cluster.host(node).run(f"set -e\nID={node}\n{lines}")
-        for place, lines in zip(parts[1::2], parts[2::2])
-        for node in (nodes if place == "each host" else place)
-    )
+    output = ""
+    for place, lines in zip(parts[1::2], parts[2::2]):
+        for node in nodes if place == "each host" else re.split(", | and ", place):
+            script = f"set -e\nID={node}\n{lines}"
+            if "--join" not in lines:
+                output += cluster.host(node).run(script)
+                continue
+            command, secret = invitations_in(output)[node]
+            assert command in lines.splitlines(), (command, lines)
+            shown = cluster.host(node).converse(script, "(it stays hidden): ", secret)
+            assert secret not in shown, shown
+            output += shown
+    return output

@@ -1,4 +1,4 @@
-"""Runs the two hosts of README.md, and the scheduled job of docs/coming-from.md, on hosts."""
+"""Runs the scheduled job of docs/coming-from.md on hosts."""
 
 import unittest
 
@@ -21,18 +21,6 @@ class QuickStartTest(unittest.TestCase):
 
     def host(self, node):
         return self.hosts[NAMES[node]]
-
-    def test_two_hosts_of_the_readme_replicate(self):
-        (commands,) = blocks_of("../README", "Production")
-        self.assertRegex(perform(self, commands, nodes="AB"), r"\nOK \S+@A\.1.*\n10\n$")
-
-        def redis(node, command):
-            return self.host(node).ask(f"timeout 10 redis-cli {command}")
-
-        hosts.wait_for("both nodes to be in sync", lambda: "in_sync:A,B" in redis("A", "INFO replication"))
-        self.assertEqual(redis("A", "INCR x"), "11\n")
-        self.host("A").power_off()
-        hosts.wait_for("B to serve alone", lambda: redis("B", "GET x") == "11\n")
 
     def test_two_hosts_request_a_job_that_runs_once(self):
         (node,) = blocks_of("packages", "A node")

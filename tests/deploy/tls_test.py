@@ -2,6 +2,8 @@
 
 import os
 import re
+import shutil
+import subprocess
 import unittest
 
 import hosts
@@ -9,20 +11,33 @@ from cluster import NAMES, ClusterTestCase
 from procedures import blocks_of, perform
 
 
-class TlsTest(ClusterTestCase):
+class SecretTest(ClusterTestCase):
+    def setUp(self):
+        self.cluster.put("A", "before", "tls", "--replicas", "3")
+
+    def test_secret_turns_on_tls_for_nodes_that_were_set_up_by_hand(self):
+        cluster = self.cluster
+        create, install = blocks_of("operations", "Turn on TLS")
+        perform(cluster, create)
+        for node in "BC":
+            cluster.host(node).copy_in(f"{cluster.host('A').directory}/root/new.secret", "/root/new.secret")
+        perform(cluster, install)
+        self.assertEqual(cluster.host("A").run("lamppost get before && systemctl start lamppost-backup"), "tls\n")
+        self.assertIsNone(cluster.get("B", "before"))
+
+
+class OwnCertificatesTest(ClusterTestCase):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
         cluster = cls.cluster
         cluster.put("A", "before", "tls", "--replicas", "3")
-        make, install = blocks_of("operations", "Turn on TLS")
-        perform(cluster, make)
+        subjects = " ".join(f"node/{node}={cluster.host(node).address}" for node in NAMES)
+        cluster.host("A").run(f"lamppost tls init /root/tls {subjects} user/ops=admin")
         made = os.path.join(cluster.host("A").directory, "root/tls")
         for node in "BC":
-            for name in os.listdir(made):
-                if name != "ca.key":
-                    cluster.host(node).copy_in(os.path.join(made, name), f"/root/{name}")
-            cluster.host(node).run("mkdir -p /root/tls && mv /root/*.crt /root/*.key /root/access /root/*.token /root/tls")
+            shutil.copytree(made, os.path.join(cluster.host(node).directory, "root/tls"))
+        (install,) = blocks_of("operations", "Use your own certificates")
         perform(cluster, install)
         cluster.tls_directory = made
 
@@ -45,8 +60,9 @@ class TlsTest(ClusterTestCase):
         cluster = self.cluster
         host = cluster.host("A")
         pid = host.run("systemctl show -P MainPID lamppost-kv@A").strip()
-        host.run("lamppost tls renew /root/tls && cp /root/tls/node-A.crt /etc/lamppost/tls/new && "
-                 "mv /etc/lamppost/tls/new /etc/lamppost/tls/kv-A.crt")
+        renew = "openssl x509 -in node-A.crt -CA ca.crt -CAkey ca.key -set_serial 2 -days 30 -out renewed.crt"
+        subprocess.run(renew.split(), cwd=cluster.tls_directory, check=True)
+        host.run("cd /etc/lamppost/tls && cp /root/tls/renewed.crt new && mv new kv-A.crt")
         hosts.wait_for("A to reload its certificate", lambda: "reloaded certificates and users" in self.journal("A"))
         cluster.put("A", "renewed", "1", "--replicas", "3")
         self.assertEqual(host.run("systemctl show -P MainPID lamppost-kv@A").strip(), pid)

@@ -1,8 +1,7 @@
-"""Sets up two hosts with the commands of docs/two-hosts.md, and uses them like an application on each host."""
+"""Moves from a Redis to two hosts with the commands of docs/two-hosts.md, and uses them like an application."""
 
 import os
-import re
-import shutil
+import shlex
 import unittest
 
 import hosts
@@ -17,46 +16,62 @@ ExecStart=/root/redis-server /etc/redis/redis.conf --supervised systemd
 [Install]
 WantedBy=multi-user.target
 """
-OLD_PASSWORD = "old-password"
+OLD_PASSWORD = "it's 100% $ecret"
+
+
+def without_witness(block):
+    """Leaves out --witness and the host W, as the page says."""
+    return block.replace(" --witness 10.0.0.3", "").replace("A, B and W", "A and B").replace(" and W", "")
 
 
 class TwoHosts:
-    """Two hosts with the package in their working directory, and the application's old Redis on A."""
+    """Fresh hosts with the package in their working directory. The third one, if there is one, is both W and C."""
 
-    def __init__(self, test_hosts):
-        self.hosts = test_hosts
-        for host in test_hosts:
-            host.copy_in(PACKAGE, "/" + os.path.basename(PACKAGE))
-            host.write("/etc/apt/apt.conf.d/offline", 'APT::Install-Recommends "false";\n')
-        # In Debian, redis-server is a link to this program of redis-tools.
-        self.host("A").write("/etc/systemd/system/redis-server.service", OLD_REDIS_UNIT)
-        self.host("A").run("mkdir -p /etc/redis")
-        self.host("A").write("/etc/redis/redis.conf", "port 6379\n")
-        self.host("A").run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemctl enable --now redis-server")
-        self.host("A").run("redis-cli SET session:1 alice EX 86400 && redis-cli HSET cart:1 apples 3")
-        self.host("A").run(f"redis-cli CONFIG SET requirepass {OLD_PASSWORD}")
-        self.host("A").run(f"echo requirepass {OLD_PASSWORD} >>/etc/redis/redis.conf")
+    def __init__(self, count, add_cleanup):
+        try:
+            hosts.check_usable()
+            self.hosts = hosts.Hosts(list(NAMES.values())[:count], CACHE).__enter__()
+        except hosts.Unusable as reason:
+            raise unittest.SkipTest(str(reason))
+        add_cleanup(self.hosts.__exit__, None, None, None)
+        self.witness = "W" if count == 3 else ""
+        self.password = OLD_PASSWORD
+        for host in self.hosts:
+            self._bring_package(host)
+
+    @staticmethod
+    def _bring_package(host):
+        host.copy_in(PACKAGE, "/" + os.path.basename(PACKAGE))
+        host.write("/etc/apt/apt.conf.d/offline", 'APT::Install-Recommends "false";\n')
 
     def host(self, node):
-        return self.hosts[NAMES[node]]
+        return self.hosts[NAMES[node.replace("W", "C")]]
+
+    def replace(self, node):
+        self.hosts.replace(self.host(node).name)
+        self._bring_package(self.host(node))
+
+    def perform(self, block):
+        block = block.replace("# at A\n", f"# at A\nexport REDISCLI_AUTH={shlex.quote(OLD_PASSWORD)}\n")
+        return perform(self, block if self.witness else without_witness(block), NODES, self.witness)
 
     def follow(self, section):
-        block = "".join(blocks_of("two-hosts", section))
-        return perform(self, re.sub(r"(?m)^# at .*\n", rf"\g<0>export REDISCLI_AUTH={OLD_PASSWORD}\n", block), NODES)
+        return self.perform("".join(blocks_of("two-hosts", section)))
 
-    def set_up(self):
-        self.follow("Install")
-        self.host("A").run("mv /root/tls/ca.key /root")
-        shutil.copytree(*[os.path.join(self.host(node).directory, "root/tls") for node in NODES])
-        for section in ["Check your Redis", "Keep the password", "Free the port", "Start the nodes", "Move the data",
-                        "Back up every day"]:
+    def move_from_redis(self):
+        host = self.host("A")
+        host.write("/etc/systemd/system/redis-server.service", OLD_REDIS_UNIT)
+        host.write("/etc/redis/redis.conf", f'port 6379\nrequirepass "{OLD_PASSWORD}"\n')
+        # In Debian, redis-server is a link to this program of redis-tools.
+        host.run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemctl enable --now redis-server")
+        assert self.redis("A", "SET session:1 alice EX 86400", "HSET cart:1 apples 3") == ["OK", "1"]
+        for section in ["Check your Redis", "Keep the password", "Move the data", "Back up every day"]:
             self.follow(section)
 
     def redis(self, node, *commands):
         """Sends the commands on one connection from the node's host. Returns the replies."""
-        lines = " ".join(f"'{command}'" for command in commands)
-        client = "REDISCLI_AUTH=$(cat /root/tls/user-app.token) timeout 30 redis-cli -h localhost"
-        return self.host(node).ask(f"printf '%s\\n' {lines} | {client}").splitlines()
+        client = f"REDISCLI_AUTH={shlex.quote(self.password)} timeout 30 redis-cli -h localhost"
+        return self.host(node).ask(f"printf '%s\\n' {shlex.join(commands)} | {client}").splitlines()
 
     def await_reply(self, node, command, reply):
         hosts.wait_for(f"{reply!r} for {command} at {node}", lambda: self.redis(node, command) == [reply], LIMIT_S)
@@ -65,29 +80,19 @@ class TwoHosts:
         for node in NODES:
             self.await_reply(node, command, reply)
 
-    def await_in_sync(self):
+    def await_safety(self):
         for node in NODES:
-            hosts.wait_for(
-                f"both nodes to be in sync at {node}",
-                lambda: "lamppost_in_sync:A,B" in self.redis(node, "INFO replication"),
-                LIMIT_S,
-            )
+            self.host(node).run("lamppost health --wait 100s")
 
 
 class TwoHostsTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        try:
-            hosts.check_usable()
-            test_hosts = hosts.Hosts([NAMES[node] for node in NODES], CACHE).__enter__()
-        except hosts.Unusable as reason:
-            raise unittest.SkipTest(str(reason))
-        cls.addClassCleanup(test_hosts.__exit__, None, None, None)
-        cls.pair = TwoHosts(test_hosts)
-        cls.pair.set_up()
+        cls.pair = TwoHosts(2, cls.addClassCleanup)
+        cls.pair.move_from_redis()
 
     def setUp(self):
-        self.pair.await_in_sync()
+        self.pair.await_safety()
 
     def test_application_finds_the_data_of_its_old_redis(self):
         for node in NODES:
@@ -95,10 +100,17 @@ class TwoHostsTest(unittest.TestCase):
             self.assertEqual([session, apples], ["alice", "3"])
             self.assertGreater(int(ttl), 0)
 
-    def test_application_keeps_its_password(self):
+    def test_application_logs_in_with_its_password_in_each_way(self):
         for node in NODES:
-            reply = self.pair.host(node).ask(f"REDISCLI_AUTH={OLD_PASSWORD} redis-cli GET session:1")
-            self.assertEqual(reply, "alice\n")
+            logins = [f'AUTH {user} "{OLD_PASSWORD}"' for user in ["", "default", "app"]]
+            self.assertEqual(self.pair.redis(node, *logins), ["OK"] * 3)
+            self.assertIn("WRONGPASS", self.pair.redis(node, "AUTH guess")[0])
+            self.assertEqual(self.pair.host(node).ask("grep -rlF '100% $ecret' /etc/lamppost"), "")
+
+    def test_backups_of_redis_fail_as_the_page_warns(self):
+        self.assertRegex(self.pair.redis("A", "BGSAVE")[0], "^ERR")
+        with self.assertRaisesRegex(AssertionError, "ERR"):
+            self.pair.perform("# at A\ntimeout 30 redis-cli --rdb /root/dump.rdb\n")
 
     def test_both_hosts_see_one_redis(self):
         self.assertEqual([self.pair.redis(node, f"SET lock {node} NX") for node in NODES], [["OK"], [""]])
@@ -108,7 +120,7 @@ class TwoHostsTest(unittest.TestCase):
         host, address = self.pair.host("B"), self.pair.host("A").address
         for target in ["localhost", address]:
             self.assertIn("NOAUTH", host.ask(f"redis-cli -h {target} GET session:1"))
-        refused = host.ask(f"lamppost --node {address}:8000 --tls-ca /root/tls/ca.crt get session:1 2>&1")
+        refused = host.ask(f"lamppost --node {address}:8000 --tls-ca /run/lamppost/kv-B/tls/ca.crt get session:1 2>&1")
         self.assertIn("UNAUTHENTICATED", refused)
 
     def test_writes_survive_the_loss_of_either_host(self):
@@ -123,7 +135,7 @@ class TwoHostsTest(unittest.TestCase):
                 finally:
                     pair.host(lost).boot()
                 pair.await_everywhere(f"GET without:{lost}", "2")
-                pair.await_in_sync()
+                pair.await_safety()
 
     def test_both_hosts_write_during_a_cut_and_merge_afterwards(self):
         pair = self.pair
@@ -133,14 +145,13 @@ class TwoHostsTest(unittest.TestCase):
             pair.await_reply(node, f"SET color {node}", "OK")
             self.assertEqual(pair.redis(node, "INCRBY visits 5"), ["5"])
         pair.hosts.heal()
-        pair.await_in_sync()
+        pair.await_safety()
         pair.await_everywhere("GET visits", "10")
         pair.await_everywhere("GET color", "B")
 
     def test_node_with_an_empty_disk_copies_everything(self):
         pair = self.pair
-        pair.host("A").run("systemctl stop lamppost-kv@A && rm -r /var/lib/lamppost/kv-A")
-        pair.follow("Start the nodes")
+        pair.host("A").run("systemctl stop lamppost-kv@A && rm -r /var/lib/lamppost/kv-A && lamppost setup")
         pair.await_everywhere("GET session:1", "alice")
 
     def test_backup_of_the_timer_undoes_a_flush(self):
@@ -152,27 +163,27 @@ class TwoHostsTest(unittest.TestCase):
         host.power_off()
         host.boot()
         hosts.wait_for("the timer's backup", lambda: host.ask("ls /var/lib/lamppost-backups"), LIMIT_S)
-        pair.await_in_sync()
+        pair.await_safety()
         self.assertEqual(pair.redis("B", "FLUSHALL", "SET later 1", "GET saved"), ["OK", "OK", ""])
 
         pair.follow("Restore a backup")
         pair.await_everywhere("GET saved", "1")
         pair.await_everywhere("HGET cart:1 apples", "3")
         pair.await_everywhere("EXISTS later", "0")
-        pair.await_in_sync()
+        pair.await_safety()
         self.assertEqual(pair.redis("B", "SET restored 1", "WAIT 1 0"), ["OK", "1"])
 
     def test_application_returns_to_its_redis(self):
         pair, host = self.pair, self.pair.host("A")
         self.assertEqual(pair.redis("B", "SET moved back", "HDEL cart:1 apples"), ["OK", "1"])
         pair.follow("Return to Redis")
-        replies = host.run(f"export REDISCLI_AUTH={OLD_PASSWORD}; redis-cli GET moved; redis-cli EXISTS cart:1")
-        self.assertEqual(replies.split(), ["back", "0"])
+        self.assertEqual(pair.redis("A", "GET moved", "EXISTS cart:1"), ["back", "0"])
+        self.assertEqual(host.ask("systemctl is-active lamppost-kv@A redis-server").split(), ["inactive", "active"])
 
         host.run("systemctl disable --now redis-server")
         for node in NODES:
-            pair.host(node).run(f"systemctl enable --now --no-block lamppost-kv@{node} lamppost-backup.timer")
-        pair.await_in_sync()
+            pair.host(node).run("lamppost setup")
+        pair.await_safety()
         self.assertEqual(pair.redis("B", "HSET cart:1 apples 3"), ["1"])
 
 

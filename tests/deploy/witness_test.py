@@ -1,52 +1,20 @@
-"""Adds a witness to the hosts of docs/two-hosts.md, and runs the procedures with a witness of docs/operations.md."""
+"""Moves from a Redis to a pair with a witness, and runs the procedures of docs/two-hosts.md and docs/operations.md."""
 
 import json
-import os
-import shutil
 import unittest
 
 import hosts
-from cluster import CACHE, NAMES
-from procedures import blocks_of, perform
+from cluster import NAMES
+from procedures import blocks_of
 from two_hosts_test import LIMIT_S, NODES, TwoHosts
-
-WITNESS = "lp-w"
-# The variables that docs/two-hosts.md exports.
-LOG_IN = "export LAMPPOST_TLS_CA=/root/tls/ca.crt LAMPPOST_TOKEN_FILE=/root/tls/user-ops.token\n"
 
 
 class WitnessedHosts(TwoHosts):
-    def host(self, node):
-        return self.hosts[WITNESS] if node == "W" else super().host(node)
-
-    def perform(self, block):
-        return perform(self, block.replace("# at A\n", "# at A\n" + LOG_IN), NODES, witness="W")
-
     def operate(self, section):
         return self.perform("".join(blocks_of("operations", section)))
 
-    def add_witness(self):
-        certificate, installation = blocks_of("two-hosts", "Add a witness")
-        self.host("A").run("mv /root/ca.key /root/tls")
-        self.perform(certificate)
-        source, target = (os.path.join(self.host(node).directory, "root/tls") for node in "AW")
-        os.makedirs(target)
-        for name in ["ca.crt", "access", "server-W.crt", "server-W.key"]:
-            shutil.copy(os.path.join(source, name), target)
-        self.perform(installation)
-        self.name_witness()
-
-    def name_witness(self, port=8000):
-        (block,) = blocks_of("two-hosts", "Name it at the nodes")
-        self.perform(block.replace(":8000", f":{port}"))
-
     def redis_status(self, node):
-        return json.loads(self.host(node).ask(LOG_IN + "lamppost -o json status") or "{}").get("redis", {})
-
-    def await_protection(self):
-        for node in NODES:
-            hosts.wait_for(f"protection at {node}",
-                           lambda: self.redis_status(node).get("witness", {}).get("problem") == "", LIMIT_S)
+        return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("redis", {})
 
     def await_refusal(self, node):
         hosts.wait_for(f"{node} to refuse", lambda: "LOADING" in "".join(self.redis(node, "GET session:1")), LIMIT_S)
@@ -55,18 +23,11 @@ class WitnessedHosts(TwoHosts):
 class WitnessTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        try:
-            hosts.check_usable()
-            test_hosts = hosts.Hosts([*[NAMES[node] for node in NODES], WITNESS], CACHE).__enter__()
-        except hosts.Unusable as reason:
-            raise unittest.SkipTest(str(reason))
-        cls.addClassCleanup(test_hosts.__exit__, None, None, None)
-        cls.pair = WitnessedHosts(test_hosts)
-        cls.pair.set_up()
-        cls.pair.add_witness()
+        cls.pair = WitnessedHosts(3, cls.addClassCleanup)
+        cls.pair.move_from_redis()
 
     def setUp(self):
-        self.pair.await_protection()
+        self.pair.await_safety()
 
     def test_only_one_host_grants_a_lock_during_a_cut(self):
         pair = self.pair
@@ -83,7 +44,7 @@ class WitnessTest(unittest.TestCase):
     def test_each_host_may_fail_while_the_status_shows_protection(self):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):
-            pair.await_protection()
+            pair.await_safety()
             self.assertRegex(pair.operate("Stop a node"), "Served and safe: .*the witness lets either go on alone")
             self.assertEqual(pair.redis(other, "INCR orders"), [str(count)])
             pair.host(lost).power_off()
@@ -93,53 +54,43 @@ class WitnessTest(unittest.TestCase):
             finally:
                 pair.host(lost).boot()
 
-    def test_renewal_reaches_all_three_hosts_and_keeps_the_roles(self):
+    def test_secret_is_replaced_without_a_restart_or_a_lost_write(self):
         pair = self.pair
-        renewal, *installations = blocks_of("two-hosts", "Renew the certificates")
-        epoch = pair.redis_status("A")["epoch"]
-        pair.perform(renewal)
-        for node, name in ("B", "node-B.crt"), ("W", "server-W.crt"):
-            pair.host(node).copy_in(f"{pair.host('A').directory}/root/tls/{name}", f"/root/tls/{name}")
-        pair.perform("".join(installations))
+        create, add, remove = blocks_of("two-hosts", "Replace the secret")
+        token = "cat /run/lamppost/kv-?/tls/admin.token"
+        process = "systemctl show -P MainPID 'lamppost-kv@*'"
+        processes = [pair.host(node).run(process) for node in "ABW"]
+        old_tokens = {node: pair.host(node).run(token) for node in "ABW"}
+        pair.perform(create)
+        for node, name in ("B", "new.secret"), ("W", "witness.secret"):
+            pair.host(node).copy_in(f"{pair.host('A').directory}/root/{name}", "/root/new.secret")
+        self.assertEqual(pair.redis("B", "INCR replaced"), ["1"])
+        pair.perform(add)
         for node in "ABW":
-            hosts.wait_for(f"the reload at {node}", lambda: "reloaded certificates and users" in pair.host(node).ask(
-                "journalctl -u 'lamppost-kv@*'"), LIMIT_S)
-        pair.await_protection()
-        self.assertEqual(pair.redis_status("A")["epoch"], epoch)
-
-    def test_application_has_no_access_to_the_witness(self):
-        address = self.pair.host("W").address
-        answer = self.pair.host("A").ask(
-            f"{LOG_IN}lamppost --node {address}:8000 --token-file /root/tls/user-app.token put x 1 2>&1")
-        self.assertIn("UNAUTHENTICATED", answer)
+            hosts.wait_for(f"the new token at {node}", lambda: pair.host(node).run(token) != old_tokens[node])
+        self.assertEqual(pair.redis("B", "INCR replaced"), ["2"])
+        pair.perform(remove)
+        for node in "ABW":
+            hosts.wait_for(f"{node} to reject the old token", lambda: "UNAUTHENTICATED" in pair.host(node).ask(
+                f"LAMPPOST_TOKEN={old_tokens[node].strip()} lamppost status 2>&1"))
+        pair.await_safety()
+        pair.await_everywhere("GET replaced", "2")
+        self.assertEqual([pair.host(node).run(process) for node in "ABW"], processes)
+        pair.follow("Back up every day")
 
     def test_empty_witness_protects_without_a_restart_of_the_nodes(self):
         pair = self.pair
         pair.operate("Replace the witness")
-        scan = f"{LOG_IN}lamppost --node {pair.host('W').address}:8000 scan ''"
-        hosts.wait_for("a new record", lambda: all(f"{node}/" in pair.host("A").ask(scan) for node in NODES), LIMIT_S)
-        pair.await_protection()
+        hosts.wait_for("a new record",
+                       lambda: all(f"{node}/" in pair.host("W").ask("lamppost scan") for node in NODES), LIMIT_S)
+        pair.await_safety()
 
-    def test_witness_can_move_and_be_removed(self):
+    def test_witness_can_be_removed_and_added_again(self):
         pair = self.pair
-        pair.host("W").run("""set -e
-            sed 's/PORT=8000/PORT=8001/; s/@W/@X/' /etc/lamppost/kv-W.env >/etc/lamppost/kv-X.env
-            echo LAMPPOST_KV_TLS_CERT=/etc/lamppost/tls/kv-X.crt >>/etc/lamppost/kv-X.env""")
-        pair.host("A").run(f"lamppost tls init /root/tls server/X={pair.host('W').address}")
-        for kind in ["crt", "key"]:
-            pair.host("W").copy_in(f"{pair.host('A').directory}/root/tls/server-X.{kind}",
-                                   f"/etc/lamppost/tls/kv-X.{kind}")
-        pair.host("W").run("systemctl start lamppost-kv@X")
-        pair.name_witness(port=8001)
-        pair.await_protection()
-        self.assertRegex(pair.redis_status("B")["witness"]["url"], ":8001$")
-
         pair.operate("Remove the witness")
         pair.await_everywhere("GET session:1", "alice")
         self.assertEqual([pair.redis_status(node).get("witness") for node in NODES], [None, None])
-        pair.host("W").run("systemctl stop lamppost-kv@X && systemctl enable --now lamppost-kv@W")
-        pair.name_witness()
-        pair.await_protection()
+        self.assertIn("the witness lets either go on alone", pair.follow("Add a witness"))
 
     def lose_b_and_the_witness(self):
         self.pair.host("W").run("systemctl stop lamppost-kv@W")
@@ -169,7 +120,7 @@ class WitnessTest(unittest.TestCase):
         pair.host("A").run("systemctl start lamppost-backup")
         self.assertEqual(pair.redis("B", "SET later 1"), ["OK"])
         pair.follow("Restore a backup")
-        pair.await_protection()
+        pair.await_safety()
         pair.await_everywhere("EXISTS later", "0")
         pair.await_everywhere("GET session:1", "alice")
 

@@ -11,7 +11,7 @@ import time
 
 from tests.redis.contents import contents, differing_keys, fill
 from tests.redis.resp import Error
-from tests.redis.servers import INDEPENDENT, NodeWithPassword, Redis, RedisNode, ServerTest, environment_with_clock
+from tests.redis.servers import INDEPENDENT, Redis, RedisNode, ServerTest, environment_with_clock
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
 
 MIB = 1 << 20
@@ -137,21 +137,6 @@ class FindingsTest(MovingTest):
         wait_for("the cluster", lambda: master.call("SET", "a", 1) == "OK")
         self.assertEqual(self.findings("import", master).keys(), {"Cluster mode"})
         self.assertEqual(self.node.call("GET", "a"), b"1")
-
-    def test_an_application_keeps_its_password(self):
-        tls, password = self.folder(), "it's 100% $ecret"
-        PROGRAMS.run("tls", "init", tls, "user/ops=admin", "user/app=read,write")
-        page = pathlib.Path("docs/two-hosts.md").read_text()
-        block = re.search(r"(?s)## Keep the password.*?```sh\n(.*?)```", page)[1]
-        subprocess.run(["bash", "-ec", block.replace("/root/tls", str(tls))], check=True,
-                       env={**os.environ, "REDISCLI_AUTH": password})
-        PROGRAMS.run("tls", "init", tls, "server/W=127.0.0.1")  # As for a witness.
-        node = self.launch(NodeWithPassword("A", "--access-file", tls / "access"))
-        node.wait_until_ready()
-        token = (tls / "user-app.token").read_text().strip()
-        for login in [password], ["default", password], ["app", password], [token]:
-            self.assertEqual(self.connect(node).pipeline(("AUTH", *login), "SET a 1"), ["OK", "OK"])
-        self.assert_error(node.call("AUTH", "guess"), "WRONGPASS")
 
 
 def fill_randomly(connection, seed, keys):

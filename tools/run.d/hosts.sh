@@ -3,13 +3,14 @@
 #
 # usage: ./run hosts [TEST…]
 # As root: installs missing packages, builds the package and the archive (or uses $PACKAGE and the archive next to
-# it), and boots containers with systemd. Tests installing, upgrading and removing, docs/two-hosts.md, a witness,
-# three nodes on three hosts with cut links, crashes, power loss and a full disk, TLS, the EC2 template, the labs on
+# it), and boots containers with systemd. Tests installing, upgrading and removing, lamppost setup, docs/two-hosts.md,
+# a witness, three nodes with cut links, crashes, power loss and a full disk, TLS, the EC2 template, the labs on
 # EC2 and the container image.
 # TEST is the name of a test, such as two_hosts_test or package_test.PackageTest.test_units_are_valid_and_hardened.
 # Exit status 77: this system cannot boot containers.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/steps.sh"
 case ${1:-} in -*) no_options "$0" "$@" ;; esac
 
@@ -42,11 +43,14 @@ LAMPPOST_PACKAGE=$(realpath "$PACKAGE")
 version=$(dpkg-deb -f "$PACKAGE" Version | tr '~' -)
 LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-$(uname -m).tar.gz
 export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE
-[ $# -gt 0 ] || set -- package_test two_hosts_test witness_test quick_start_test image_test cluster_test \
-  operations_test tls_test ec2_test abuse_test
+[ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test quick_start_test image_test \
+  cluster_test operations_test tls_test ec2_test abuse_test
 if [[ $* == *image_test* ]]; then
   LAMPPOST_IMAGE=$(PACKAGE=$LAMPPOST_PACKAGE ./run image)
   export LAMPPOST_IMAGE
+fi
+if [[ $* == *setup_test* ]]; then
+  need_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
 fi
 step hosts python3 -m unittest -v "$@"
 print_summary

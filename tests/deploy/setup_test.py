@@ -1,0 +1,188 @@
+"""Runs `lamppost setup` on fresh hosts, as README.md and docs/two-hosts.md show it."""
+
+import json
+import os
+import pathlib
+import re
+import unittest
+
+import hosts
+from procedures import blocks_of, invitations_in, perform, with_addresses
+from two_hosts_test import NODES, TwoHosts, without_witness
+
+(COMMANDS,) = blocks_of("../README", "Production")
+SETUP = "lamppost setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379"
+PROTECTED = r"Served and safe: .*the witness lets either go on alone.*\n$"
+# Prints all that setup can change.
+STATE = """find /etc/lamppost /etc/systemd/system -ls; ls /var/lib/lamppost
+    systemctl show -p MainPID -p ActiveState 'lamppost*' | sort"""
+
+
+class SetupTestCase(unittest.TestCase):
+    def at(self, node, command):
+        return self.pair.host(node).run(with_addresses(self.pair, command, "ABW"))
+
+    def assert_refused(self, node, command, reason):
+        before = self.at(node, STATE)
+        self.assertRegex(self.at(node, f"{command}; echo $?"), rf"{reason}.*Nothing was changed\.\n2\n$")
+        self.assertEqual(self.at(node, STATE), before)
+
+
+class ProtectedPairTest(SetupTestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.pair = TwoHosts(3, cls.addClassCleanup)
+        cls.output = perform(cls.pair, COMMANDS, NODES, "W")
+        cls.url, cls.pair.password = re.search(r"(redis://app:(.+)@.+)", cls.output).group(1, 2)
+        cls.secret = invitations_in(cls.output)["B"][1]
+
+    def setUp(self):
+        self.pair.await_safety()
+
+    def test_commands_of_the_readme_give_a_protected_pair(self):
+        self.assertRegex(self.output, PROTECTED)
+        for count, node in enumerate(NODES, 1):
+            self.assertEqual(self.at(node, f"redis-cli --no-auth-warning -u {self.url} INCR orders"), f"{count}\n")
+
+    def test_page_begins_with_these_commands_and_their_output(self):
+        page = pathlib.Path(os.environ["LAMPPOST_TOP"], "docs/two-hosts.md").read_text(encoding="utf-8")
+        commands, shown = re.findall(r"(?ms)^```\w+\n(.*?)^```", page)[:2]
+        self.assertEqual(commands, COMMANDS)
+        self.assertRegex(self.output, re.escape(with_addresses(self.pair, shown, "ABW")).replace("…", r"\S+"))
+
+    def test_all_ports_need_tls_or_a_password(self):
+        for node in "ABW":
+            address = self.pair.host(node).address
+            self.at("A", f"! lamppost --node http://{address}:8000 scan")
+            self.assertIn("UNAUTHENTICATED", self.at(node, "LAMPPOST_TOKEN=guess lamppost scan || true"))
+        self.assertIn("NOAUTH", self.at("W", "redis-cli -h 10.0.0.1 PING"))
+
+    def test_root_needs_no_options_and_grpcurl_one_line(self):
+        self.pair.host("A").copy_in(os.environ["GRPCURL"], "/usr/bin/grpcurl")
+        self.assertIn('"text": "10"', self.pair.follow("Use the command line"))
+        self.assertEqual(self.at("B", "lamppost get x; lamppost --node https://10.0.0.1:8000 get x"), "10\n10\n")
+
+    def test_lab_runs_beside_the_node(self):
+        self.at("A", "systemd-run --quiet --unit lab lamppost-kv --id L --port 8001 --data-dir /tmp/lab")
+        self.addCleanup(self.at, "A", "systemctl stop lab")
+        self.assertRegex(self.at("A", "lamppost --node http://127.0.0.1:8001 --timeout 30s put x 10"), r"OK \d+@L")
+
+    def test_each_node_backs_up(self):
+        self.pair.follow("Back up every day")
+        for node in NODES:
+            self.at(node, "systemctl is-active lamppost-backup.timer && ls /var/lib/lamppost-backups/*.snapshot")
+        self.at("W", "! systemctl is-enabled lamppost-backup.timer")
+
+    def test_secret_stays_with_root_and_the_nodes(self):
+        secret = self.secret.split(".")[0]
+        self.assertEqual(self.at("B", "cat /etc/lamppost/secret"), secret + "\n")
+        self.assertNotIn(secret, self.at("W", "cat /etc/lamppost/*"))
+        files = "/etc/lamppost/secret /etc/lamppost/access /run/lamppost/kv-A/tls/{admin.token,server.pem}"
+        for user in "lamppost-rpc", "www-data -g lamppost":
+            self.assertEqual(self.at("A", f"! runuser -u {user} -- cat {files}").count("Permission denied"), 4)
+        for node in "ABW":
+            seen = self.at(node, "journalctl -o export | cat -v; cat /proc/[0-9]*/{cmdline,environ} 2>&1 | cat -v")
+            self.assertNotRegex(seen, r"lp[swt]_[\w-]{40}")
+
+    def test_second_run_changes_nothing_and_prints_the_same(self):
+        before = [self.at(node, STATE) for node in "ABW"]
+        for command in SETUP, "lamppost setup":
+            self.assertEqual(invitations_in(self.at("A", command)), invitations_in(self.output))
+        for host in json.loads(self.at("A", "lamppost setup -o json"))["hosts"]:
+            self.pair.host(host["id"]).write("/root/secret", host["secret"])
+            self.assertIn("was already set up", self.at(host["id"], host["command"] + " --secret-file /root/secret"))
+        self.assertEqual([self.at(node, STATE) for node in "ABW"], before)
+
+    def test_refuses_to_change_the_installation(self):
+        self.assert_refused("A", without_witness(SETUP), "already set up with 'lamppost setup .* --witness")
+        self.assert_refused("B", SETUP.replace("10.0.0.1 10.0.0.2", "10.0.0.2 10.0.0.1"), "already set up as B")
+        self.assert_refused("A", f"echo other | {SETUP} --keep-password", "already has another password")
+
+    def test_replaced_hosts_join_again(self):
+        pair = self.pair
+        self.assertEqual(pair.redis("A", "SET kept 1"), ["OK"])
+        pair.replace("A")
+        pair.await_reply("B", "SET meanwhile 2", "OK")
+        self.at("A", "dpkg -i lamppost_*.deb")
+        self.assert_refused("A", SETUP, "a server already runs at .* prints the command for this host")
+        self.assertRegex(pair.follow("Replace a host"), PROTECTED)
+
+        pair.replace("W")
+        (block,) = blocks_of("two-hosts", "Replace a host")
+        self.assertRegex(pair.perform(block.replace("# at A", "# at W")), PROTECTED)
+        hosts.wait_for("the new witness's record", lambda: "A/" in self.at("W", "lamppost scan"))
+        pair.await_safety()
+        pair.host("B").power_off()
+        self.addCleanup(pair.host("B").boot)
+        pair.await_reply("A", "GET meanwhile", "2")
+        self.assertEqual(pair.redis("A", "GET kept"), ["1"])
+
+
+class FreshHostsTest(SetupTestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.pair = TwoHosts(3, cls.addClassCleanup)
+
+    def setUp(self):
+        for node in "ABW":
+            self.at(node, "dpkg --purge lamppost && dpkg -i lamppost_*.deb")
+
+    def test_refuses_taken_ports(self):
+        self.at("A", "ln -sf /usr/bin/redis-check-rdb /root/redis-server")
+        for port, advice in (6379, "If that is your Redis"), (8000, "name another port"):
+            self.at("A", "systemd-run -u other -p Type=notify /root/redis-server --supervised systemd "
+                    f"--bind 127.0.0.1 --port {port}")
+            try:
+                self.assert_refused("A", SETUP, f"port {port} .*is in use.*{advice}")
+            finally:
+                self.at("A", "systemctl stop other")
+
+    def test_refuses_wrong_addresses(self):
+        unused = self.pair.host("A").address + "9"
+        self.assert_refused("A", SETUP.replace("10.0.0.1", unused), "this host has none of these addresses")
+        self.assert_refused("A", SETUP.replace("10.0.0.3", unused), f"cannot reach {unused}:8000")
+        self.assert_refused("A", SETUP.replace("10.0.0.2", "b.invalid"), "its name is unknown")
+        self.addCleanup(self.pair.hosts.heal)
+        self.pair.hosts.cut(self.pair.host("A").name, self.pair.host("B").name)
+        self.assert_refused("A", SETUP, "timed out.*firewall")
+
+    def test_refuses_a_node_that_was_set_up_by_hand_and_its_data(self):
+        self.at("A", "set -e\n" + blocks_of("packages", "A node")[0])
+        self.assert_refused("A", SETUP, "kv-A.env belongs to a node that was set up by hand")
+        self.at("A", "systemctl disable --now lamppost-kv@A && mv /etc/lamppost/kv-A.env /root")
+        self.assert_refused("A", SETUP, "/var/lib/lamppost/kv-A has the data of an earlier installation")
+
+    def test_refuses_wrong_secrets(self):
+        foreign = invitations_in(self.at("A", SETUP))["B"][1]
+        self.at("A", "dpkg --purge lamppost && dpkg -i lamppost_*.deb")
+        secret = invitations_in(self.at("A", SETUP))["B"][1]
+        self.assert_refused("B", f"echo {foreign} | {SETUP} --join", "no other node answers with this secret")
+        self.assert_refused("B", f"echo {secret[:-1]} | {SETUP} --join", "incomplete")
+        self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "use the command that")
+        self.assert_refused("W", f"echo {secret} | {SETUP} --join", "must not get the secret of the nodes")
+
+    def test_three_nodes_without_redis(self):
+        (block,) = blocks_of("two-hosts", "Three nodes without Redis")
+        output = perform(self.pair, block)
+        self.assertIn("Served and safe: A, B and C", output)
+        token, authority = re.search(r"(lpt_.+)\n.*\n  (.+)", output).groups()
+        self.at("A", f"{authority} >/root/ca.crt")
+        application = f"LAMPPOST_TOKEN={token} lamppost --tls-ca /root/ca.crt --node https://10.0.0.3:8000"
+        self.at("A", f"{application} put x 10 --replicas 3 && ! {application} snapshot save /root/all")
+        self.assertEqual(self.at("B", "lamppost get x; ss -Hltn sport = 6379"), "10\n")
+
+    def test_pair_with_a_typed_password_gets_a_witness_later(self):
+        pair = self.pair
+        first = with_addresses(pair, without_witness(SETUP) + " --keep-password --user shop", NODES)
+        output = pair.host("A").converse(first, "password (it stays hidden): ", pair.password)
+        self.assertNotIn(pair.password, output)
+        command, secret = invitations_in(output)["B"]
+        self.at("B", f"echo {secret} | {command}")
+        pair.await_safety()
+        self.assertEqual(pair.redis("B", f'AUTH shop "{pair.password}"', "SET before 1"), ["OK", "OK"])
+        self.assertRegex(pair.follow("Add a witness"), PROTECTED)
+        pair.await_everywhere("GET before", "1")
+
+
+if __name__ == "__main__":
+    unittest.main()
