@@ -289,8 +289,11 @@ export class KeysView {
     const chosen = this.#chosen;
     const { headings, rows, starts, next } = chosen.elements;
     const { first } = starts.at(-1);
-    const move = (id, text, to) =>
-      button(id, text, () => this.#page.attempt(() => this.#readElements(chosen, to)), { disabled: !to });
+    const turnTo = async (to) => {
+      await this.#page.attempt(() => this.#readElements(chosen, to));
+      byId('key-elements')?.scrollTo(0, 0);
+    };
+    const move = (id, text, to) => button(id, text, () => turnTo(to), { disabled: !to });
     const cellOf = (text) => make('td', {}, shortened(text, ELEMENT_LENGTH_MAX));
     return [
       table(

@@ -86,7 +86,7 @@ class WithoutWitnessTest(VerdictTest):
         self.await_verdict(a, UNSAFE, "the disk of B is full; A serves")
         wait_for("A to report B", lambda: a.json("status")["peers"][0]["impaired"])
         a.add_ballast(12 * MIB)
-        self.await_verdict(a, NOT_SERVED, "the disk of A is full; no node serves")
+        self.await_verdict(a, NOT_SERVED, "the disk of A is full; A and B do not serve")
 
     def test_a_damaged_store(self):
         node = self.start_node("--scrub-interval", "1s")

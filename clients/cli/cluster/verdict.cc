@@ -183,7 +183,9 @@ class FindingSearch {
     if (status.state() == kv::v1::NODE_STATE_REMOVED) {
       Add({id + " was removed from the cluster", "Stop it, and send its clients to a member."});
     } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER) {
-      Add({id + " is no member yet", "Add it with 'lamppost member add'."});
+      Add({id + " is not a member",
+           "If it is new, add it with 'lamppost member add'. Otherwise see 'A node of another cluster' in "
+           "docs/operations.md."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
       Add({"two processes have the id " + id, "Stop the copy, which rejects writes."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
@@ -214,9 +216,10 @@ class FindingSearch {
     }
     if (lost.empty()) return;
     Add({WithVerb(lost, "is down or cut off", "are down or cut off"),
-         cluster_.HasInjectedFaults()
-             ? kClearFaults
-             : absl::StrCat("Start ", Enumerate(lost), " again with the same data, or repair the network.")});
+         cluster_.HasInjectedFaults() ? kClearFaults
+                                      : absl::StrCat("Start ", Enumerate(lost),
+                                                     " again, or repair the network. For a host that is "
+                                                     "lost, see 'Recovery' in docs/operations.md.")});
   }
 
   // Names each link once, beginning with the node that has lost the most links.
@@ -392,7 +395,11 @@ std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& servi
 
 std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serving,
                             const NodeNames& waiting) {
-  if (serving.empty() && waiting.empty()) return "no node serves";
+  if (serving.empty() && waiting.empty()) {
+    NodeNames asked;  // The other members may serve clients that reach them.
+    for (const kv::v1::StatusResponse* status : cluster.answers()) asked.insert(status->node_id());
+    return WithVerb(asked, "does not serve", "do not serve");
+  }
   if (serving.empty()) {
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
     return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);

@@ -46,7 +46,7 @@ class VerdictTest : public ::testing::Test {
 
 TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
   EXPECT_EQ(Sentence({Answer('A', "", "write_refusal: WRITE_REFUSAL_DISK_FULL disk_nearly_full: true")}),
-            "Not served: the disk of A is full; no node serves.");
+            "Not served: the disk of A is full; A does not serve.");
 }
 
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
@@ -75,7 +75,7 @@ TEST_F(VerdictTest, StartingNodesAreNotCutOff) {
   const std::string start = "state: NODE_STATE_DECIDING uptime_ms: 100";
   const std::string unknown = absl::StrCat(kLost, "node_id: ''");
   EXPECT_EQ(Sentence({Answer('A', "AB", start, unknown), Answer('B', "AB", start, unknown)}),
-            "Not served: A and B have just started, and are not connected yet; no node serves.");
+            "Not served: A and B have just started, and are not connected yet; A and B do not serve.");
 }
 
 TEST_F(VerdictTest, NamesEachCutOnce) {
