@@ -148,7 +148,7 @@ class StatusTest(ServerTest):
         client.call("RPUSH", "jobs", "a", "b", "c")
         former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
         client.send(encode("RPUSH", "jobs", "d"))
-        wait_for("the commit", lambda: "4 elements" in former.cli("get", "jobs"))
+        wait_for("the commit", lambda: len(former.json("get", "jobs")["elements"]) == 4)
         former.kill()
         wait_until_in_sync(other)
         start(former)
