@@ -161,7 +161,11 @@ const char* InSyncSet::WhyDrop(const Follower& follower) const {
     return "lacks data";
   if (now_ms - follower.followed_ms >= contacts_.timeout_ms())
     return follower.is_late ? "answers too late to renew the lease" : "is silent or has restarted";
-  const uint64_t sending_ms = replica_.peers()[contact.index].link().window().bytes() / kSlowLinkBytesPerMs;
+  const Peer& peer = replica_.peers()[contact.index];
+  // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.
+  if (follower.state == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)
+    return "cannot store the writes";
+  const uint64_t sending_ms = peer.link().window().bytes() / kSlowLinkBytesPerMs;
   if (now_ms - follower.progress_ms >= contacts_.timeout_ms() + sending_ms)
     return "does not confirm the writes";
   return nullptr;
