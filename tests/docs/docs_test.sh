@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
-# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080, 8100, 8101,
+# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8004, 8080, 8100, 8101,
 # 5000 to 5003, 6379, 6380, 6382 and 6383 by free ones. Commands of ./run are not executed; the test only checks that
 # their verbs exist. $! is the latest server.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
@@ -38,12 +38,12 @@ trap finish EXIT
 free_ports() {
   # All sockets are open at the same time, so that the ports differ.
   python3 -c 'import socket
-s = [socket.socket() for _ in range(13)]
+s = [socket.socket() for _ in range(14)]
 for one in s: one.bind(("127.0.0.1", 0))
 print(*[one.getsockname()[1] for one in s])'
 }
 read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc port_console \
-  redis_a redis_b redis_token redis_source < <(free_ports)
+  redis_a redis_b redis_token redis_source port_own < <(free_ports)
 export LAMPPOST_NODE=127.0.0.1:$port_a # Replaces the default node of commands without --node.
 
 # Writes the files that a page contains.
@@ -81,6 +81,7 @@ to_local() {
   sed -e "s|127.0.0.1:8000\b|127.0.0.1:$port_a|g; s|127.0.0.1:8001\b|127.0.0.1:$port_b|g; s|127.0.0.1:8002\b|127.0.0.1:$port_c|g" \
     -e "s|127.0.0.2:8001\b|127.0.0.2:$port_b|; s|127.0.0.3:8002\b|127.0.0.3:$port_c|; s|\", 5000)|\", $port_rpc)|" \
     -e "s|127.0.0.1:8003\b|127.0.0.1:$port_tls|g; s|--port 8003\b|--port $port_tls|; s|127.0.0.1:8080\b|127.0.0.1:$port_console|" \
+    -e "s|127.0.0.1:8004\b|127.0.0.1:$port_own|g; s|--port 8004\b|--port $port_own|" \
     -e "s|127.0.0.1:5003\b|127.0.0.1:$port_tls_rpc|g; s|--port 5003\b|--port $port_tls_rpc|" \
     -e "s|127.0.0.1:5000\b|127.0.0.1:$port_rpc|g; s|--port 5000\b|--port $port_rpc|" \
     -e "s|127.0.0.1:5001\b|127.0.0.1:$port_functions|g; s|--port 5001\b|--port $port_functions|" \

@@ -99,7 +99,7 @@ class StreamsTest(unittest.TestCase):
 
     def test_explains_where_a_stream_cannot_work(self):
         for words in ["get x --session -", "watch --session -", "snapshot restore file --data-dir - --id A",
-                      "rescue - file", "tls init - user/ops=admin", "tls renew -", "scenario A --draw -"]:
+                      "rescue - file", "tls init - user/ops=admin", "secret user - a read", "scenario A --draw -"]:
             self.assertIn(b"cannot be -", self.run_words(words, exit_code=2).stderr)
         for words in "--token-file - load -", "--token-file - put x -", "map put m a - b @-", "call echo a=@- b=@-":
             self.assertIn(b"only one argument", self.run_words(words, exit_code=2).stderr)

@@ -1,4 +1,4 @@
-"""Tests what happens to open connections when certificates are renewed, expire, or get another authority."""
+"""Tests what happens to open connections when a team's certificates are renewed, expire, or get a new authority."""
 
 import http.client
 import json
@@ -66,7 +66,7 @@ class RenewalTest(TlsPairTest):
         functions.wait_until_ready()
         self.assertIn("functions", list_functions())
 
-        PROGRAMS.run("tls", "renew", self.tls)
+        self.renew(self.tls)
         time.sleep(max(0, end_s - time.time()))
         # A reload makes the servers check all open connections again.
         self.replace([*nodes, functions], {"access": (self.tls / "access").read_text()})
@@ -90,7 +90,7 @@ class RenewalTest(TlsPairTest):
     def test_a_missed_renewal_shows_at_both_nodes_and_a_late_one_heals(self):
         self.certify_briefly()
         forgotten = (self.tls / "node-B.crt").read_text()
-        PROGRAMS.run("tls", "renew", self.tls)
+        self.renew(self.tls)
         self.replace([], {"node-B.crt": forgotten})
         nodes = a, b = sorted(self.start_tls_pair(), key=lambda node: node.id)
         wait_for("the log to name the cause", lambda: "the certificate has expired: clients" in b.log())
@@ -99,7 +99,7 @@ class RenewalTest(TlsPairTest):
                 value for name, value in node.metrics().items() if 'health="unreachable"' in name))
             wait_for("a warning", lambda: f"peer {peer.id} is unreachable" in node.log())
             wait_for("the node to go on alone", lambda: info(self.log_in(node))["lamppost_in_sync"] == node.id)
-        PROGRAMS.run("tls", "renew", self.tls)
+        self.renew(self.tls)
         self.wait_until_in_sync(nodes)
 
     def test_the_end_of_an_authority_does_not_count_if_it_has_been_issued_again(self):

@@ -10,7 +10,7 @@ from tests.redis.network import two_hosts
 from tests.redis.resp import encode
 from tests.redis.servers import make_primary, wait_until_in_sync
 from tests.redis.tls_pair import TlsPairTest
-from tests.support.nodes import PROGRAMS, wait_for
+from tests.support.nodes import wait_for
 
 
 def close(client):
@@ -143,7 +143,7 @@ class TlsTest(Cases, TlsPairTest):
 
     def test_new_clients_get_new_tunnels_after_a_renewal_at_either_node(self):
         renewed = shutil.copytree(self.tls, self.folder() / "tls")
-        PROGRAMS.run("tls", "renew", renewed)
+        self.renew(renewed)
         for node in self.primary, self.replica:
             former = self.new_client()
             tunnel = socket_of(former, self.primary)

@@ -20,7 +20,19 @@ class TlsPairTest(ServerTest):
 
     def certify(self, folder, environment=None):
         subprocess.run([PROGRAMS.cli, "tls", "init", folder, "node/A=127.0.0.1", "node/B=127.0.0.1",
-                        "server/rpc=127.0.0.1", "user/ops=admin"], env=environment, check=True, capture_output=True)
+                        "server/rpc=127.0.0.1", "user/ops=admin", "--days", "365"],
+                       env=environment, check=True, capture_output=True)
+
+    def renew(self, folder):
+        """Renews all certificates but that of the authority, as a team's own tools would."""
+        def x509(*words, stdin=b""):
+            return subprocess.run(["openssl", "x509", "-copy_extensions", "copyall", *words], cwd=folder, input=stdin,
+                                  check=True, capture_output=True).stdout
+
+        for path in list(folder.glob("*-*.crt")):
+            request = x509("-x509toreq", "-in", path, "-key", path.with_suffix(".key"))
+            x509("-req", "-CA", "ca.crt", "-CAkey", "ca.key", "-days", "365", "-out", "renewed", stdin=request)
+            (folder / "renewed").rename(path)
 
     def files_of(self, name):
         return ["--tls-ca", self.tls / "ca.crt", "--tls-cert", self.tls / f"{name}.crt",
