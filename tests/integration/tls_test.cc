@@ -133,6 +133,7 @@ TEST_F(Tls, CommandsAndReplicationWorkWithCertificates) {
   Finished put = Run(with({"put", "x", "10"}));
   EXPECT_EQ(put.exit_code, 0) << put.err;
   ASSERT_OK(cluster_->WaitText("C", "x", "10", kPatience));
+  EXPECT_EQ(Run(with({"health", "--wait", "30s"})).exit_code, 0);
   const Finished status = Run(with({"status"}));
   EXPECT_EQ(status.exit_code, 0) << status.err;
   EXPECT_THAT(status.out, HasSubstr(absl::StrCat("https://", node("B")->address())));
