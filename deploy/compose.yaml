@@ -1,36 +1,60 @@
-# Three nodes and a function server on one machine. Only this machine can reach them.
-# With the hybrid clock, the later of two concurrent writes wins (docs/merging.md).
+# The two labs: three nodes, a function server and the console (docs/docker.md). Only this machine can reach them.
 #
-#   ./run image
-#   docker load --input dist/lamppost-*-image.tar
-#   docker compose --file deploy/compose.yaml up
-name: lamppost
+#   docker compose -f deploy/compose.yaml up --build
+#   docker compose -f deploy/compose.yaml exec lab bash
+#
+# All services share the network of the service lab, so the commands of docs/lab.md work there as they are.
+name: lamppost-labs
+
+x-service: &service
+  image: lamppost:latest
+  pull_policy: never
+  network_mode: service:lab
 
 services:
-  a:
+  # A place for your commands. The link makes dist/lamppost work.
+  lab:
+    build: ..
     image: lamppost:latest
-    environment: {LAMPPOST_KV_ID: A, LAMPPOST_KV_PEERS: "b:8000,c:8000", LAMPPOST_KV_CLOCK: hybrid}
-    volumes: ["a:/var/lib/lamppost"]
-    ports: ["127.0.0.1:8000:8000"]
-    restart: unless-stopped
-  b:
-    image: lamppost:latest
-    environment: {LAMPPOST_KV_ID: B, LAMPPOST_KV_PEERS: "a:8000,c:8000", LAMPPOST_KV_CLOCK: hybrid}
-    volumes: ["b:/var/lib/lamppost"]
-    ports: ["127.0.0.1:8001:8000"]
-    restart: unless-stopped
-  c:
-    image: lamppost:latest
-    environment: {LAMPPOST_KV_ID: C, LAMPPOST_KV_PEERS: "a:8000,b:8000", LAMPPOST_KV_CLOCK: hybrid}
-    volumes: ["c:/var/lib/lamppost"]
-    ports: ["127.0.0.1:8002:8000"]
-    restart: unless-stopped
-  functions:
-    image: lamppost:latest
-    command: lamppost-rpc
-    environment: {LAMPPOST_RPC_INSECURE: "true"}  # Other containers can call it.
-    volumes: ["functions:/var/lib/lamppost"]
-    ports: ["127.0.0.1:5000:5000"]
-    restart: unless-stopped
+    pull_policy: never
+    command: [sh, -c, "ln -sfn /usr/bin dist && exec sleep infinity"]
+    init: true
+    healthcheck: {disable: true}
+    volumes: ["lab:/var/lib/lamppost"]
+    ports:
+      - 127.0.0.1:5000:5000
+      - 127.0.0.1:8000-8002:8000-8002
+      - 127.0.0.1:8080:8080
 
-volumes: {a: , b: , c: , functions: }
+  # --insecure lets a server accept the connections that Docker passes on from this machine.
+  a:
+    <<: *service
+    command: lamppost-kv --id A --peers 127.0.0.1:8001,127.0.0.1:8002 --enable-faults --insecure
+    environment: {LAMPPOST_KV_PORT: 8000}
+    volumes: ["node-a:/var/lib/lamppost"]
+  b:
+    <<: *service
+    command: lamppost-kv --id B --peers 127.0.0.1:8000,127.0.0.1:8002 --enable-faults --insecure
+    environment: {LAMPPOST_KV_PORT: 8001}
+    volumes: ["node-b:/var/lib/lamppost"]
+  c:
+    <<: *service
+    command: lamppost-kv --id C --peers 127.0.0.1:8000,127.0.0.1:8001 --enable-faults --insecure
+    environment: {LAMPPOST_KV_PORT: 8002}
+    volumes: ["node-c:/var/lib/lamppost"]
+  functions:
+    <<: *service
+    command: lamppost-rpc --id functions --enable-faults --insecure
+    volumes: ["functions:/var/lib/lamppost"]
+
+  console:
+    <<: *service
+    command: lamppost --nodes 127.0.0.1:8000,127.0.0.1:8001,127.0.0.1:8002 console --listen 0.0.0.0:8080
+    healthcheck: {disable: true}
+    depends_on:
+      a: {condition: service_healthy}
+      b: {condition: service_healthy}
+      c: {condition: service_healthy}
+      functions: {condition: service_healthy}
+
+volumes: {lab: , node-a: , node-b: , node-c: , functions: }

@@ -59,6 +59,23 @@ jobs:
       - run: ./run demo
       - run: ./run test
 
+  # The compose files with a real engine, which the tests of ./run hosts only imitate.
+  docker:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: docker compose -f deploy/compose.yaml up --build --wait
+      - run: docker compose -f deploy/compose.yaml exec -T lab lamppost scenario all
+      - run: docker compose -f deploy/compose-pair.yaml up --build --wait
+      - run: docker compose -f deploy/compose-pair.yaml exec -T a lamppost health --wait 60s
+
   build:
     if: github.ref_type == 'tag'
     needs: test

@@ -27,8 +27,10 @@ TICK_S = 0.5
 PROGRAMS = "/opt/lamppost"
 # For pods that name no ids, as on OpenShift.
 ASSIGNED_IDS = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
-with open(os.path.join(os.environ["LAMPPOST_TOP"], "deploy/image/config.json"), encoding="utf-8") as _file:
-    IMAGE = json.load(_file)
+with open(os.path.join(os.environ["LAMPPOST_TOP"], "Dockerfile"), encoding="utf-8") as _file:
+    _LAST_STAGE = _file.read().rpartition("\nFROM ")[2]
+IMAGE_ENVIRONMENT = dict(re.findall(r"(?m)^ENV (\w+)=(.*)", _LAST_STAGE))
+[IMAGE_DIRECTORY] = re.findall(r"(?m)^WORKDIR (.*)", _LAST_STAGE)
 
 
 def make_volume(path, group):
@@ -43,8 +45,7 @@ class Container:
     def __init__(self, pod, spec):
         self.spec = spec
         self._pod = pod
-        self.environment = dict(variable.split("=", 1) for variable in IMAGE["Env"])
-        self.environment["PATH"] = f"{PROGRAMS}/bin:{self.environment['PATH']}"
+        self.environment = {**IMAGE_ENVIRONMENT, "PATH": f"{PROGRAMS}/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         declared = {}
         for variable in spec["env"]:
             if "valueFrom" in variable:
@@ -124,7 +125,7 @@ class Container:
             else:
                 options += ["--perms", "0755", "--dir", os.path.dirname(path)]
             options += ["--ro-bind" if mount.get("readOnly") else "--bind", pod.volumes[mount["name"]], path]
-        return [*options, "--remount-ro", "/", "--chdir", IMAGE["WorkingDir"]]
+        return [*options, "--remount-ro", "/", "--chdir", IMAGE_DIRECTORY]
 
 
 class Pod(threading.Thread):

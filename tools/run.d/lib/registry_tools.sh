@@ -1,6 +1,6 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm, Kubernetes,
-# LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
+# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
+# Kubernetes, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
 # tests/redis/apps, and the checker in tests/redis/porcupine. The user's configuration determines the registries.
 # Sourced after common.sh and packages.sh.
 #
@@ -17,6 +17,7 @@ CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
 ACTIONLINT_VERSION=1.7.12
+COMPOSE_VERSION=5.5.1
 HELM_VERSION=4.2.0
 KUBERNETES_VERSION=1.34.3
 REDIS_8_VERSION=8.8.0
@@ -31,6 +32,7 @@ export KVROCKS='' WHY_NO_KVROCKS=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export LUAJIT='' WHY_NO_LUAJIT=''
 export PORCUPINE='' WHY_NO_PORCUPINE=''
+export COMPOSE='' WHY_NO_COMPOSE=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
 export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
 
@@ -262,6 +264,7 @@ find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test -c -vet=off; }
 find_porcupine() { _find PORCUPINE _go_program porcupine tests/redis/porcupine build -buildvcs=false; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
+find_compose() { _find COMPOSE _conda_tool docker-compose "$COMPOSE_VERSION"; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
 find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
 find_kubectl() { _find KUBECTL _conda_tool kubernetes-client "$KUBERNETES_VERSION" kubectl; }
