@@ -29,7 +29,7 @@ class OperationsTest(ClusterTestCase):
         shutil.rmtree(os.path.join(self.cluster.hosts.disk(NAMES["C"]), "kv-C"))
         self.cluster.put("A", "meanwhile", "2")
         self.cluster.host("C").boot()
-        self.assertIn("node", perform(self.cluster, block))
+        self.assertIn("Served and safe", perform(self.cluster, block))
         self.cluster.await_converged()
         self.assertEqual(self.cluster.get("C", "from-c"), "1")
         self.assertEqual(self.cluster.get("C", "meanwhile"), "2")

@@ -161,6 +161,18 @@ class FreshHostsTest(SetupTestCase):
         self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "use the command that")
         self.assert_refused("W", f"echo {secret} | {SETUP} --join", "must not get the secret of the nodes")
 
+    def test_second_cluster_shares_the_witness(self):
+        self.pair.perform(COMMANDS)
+        for node in NODES:
+            self.at(node, "dpkg --purge lamppost && dpkg -i lamppost_*.deb")
+        invitations = invitations_in(self.at("A", SETUP))
+        (command, secret), (_, witness_secret) = invitations["B"], invitations["W"]
+        self.at("B", f"echo {secret} | {command}")
+        self.assert_refused("W", f"echo {witness_secret} | {command}", "another secret.*To share a witness")
+        self.at("W", f"echo {witness_secret} >>/etc/lamppost/secret")
+        self.pair.await_safety()
+        self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
+
     def test_three_nodes_without_redis(self):
         (block,) = blocks_of("two-hosts", "Three nodes without Redis")
         output = perform(self.pair, block)

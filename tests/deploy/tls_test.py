@@ -60,8 +60,9 @@ class OwnCertificatesTest(ClusterTestCase):
         cluster = self.cluster
         host = cluster.host("A")
         pid = host.run("systemctl show -P MainPID lamppost-kv@A").strip()
-        renew = "openssl x509 -in node-A.crt -CA ca.crt -CAkey ca.key -set_serial 2 -days 30 -out renewed.crt"
-        subprocess.run(renew.split(), cwd=cluster.tls_directory, check=True)
+        renew = """openssl x509 -x509toreq -in node-A.crt -key node-A.key -copy_extensions copy |
+            openssl x509 -req -copy_extensions copy -CA ca.crt -CAkey ca.key -days 30 -out renewed.crt"""
+        subprocess.run(renew, shell=True, cwd=cluster.tls_directory, check=True)
         host.run("cd /etc/lamppost/tls && cp /root/tls/renewed.crt new && mv new kv-A.crt")
         hosts.wait_for("A to reload its certificate", lambda: "reloaded certificates and users" in self.journal("A"))
         cluster.put("A", "renewed", "1", "--replicas", "3")
