@@ -1,8 +1,10 @@
 // The beginning of a client's turn in a tunnel. A node connects to the members' port of the next hop, with
 // TLS if it has a certificate, and sends
 //
-//   preamble = "LAMPPOST-TUNNEL 2" LF cluster LF id LF sender LF receiver LF hops LF client LF certificates
-//   NUL id       = the cluster's final id as a hexadecimal number; 0: none hops     = "1" | "2"
+//   preamble = "LAMPPOST-TUNNEL 2" LF cluster LF id LF sender LF receiver LF hops LF client LF
+//              certificates NUL
+//   id       = the cluster's final id as a hexadecimal number; 0: none
+//   hops     = "1" | "2"
 //
 // The receiver answers with one of the two bytes below, or closes the connection. The client's bytes follow
 // as frames (frames.h). Once the sender has sent and received an end mark, it may send the next preamble.
