@@ -173,6 +173,18 @@ class FreshHostsTest(SetupTestCase):
         self.pair.await_safety()
         self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
 
+    def test_hosts_have_names_other_ports_or_nat(self):
+        # Debian gives a host's own name a loopback address. W does not know its name, like a host behind NAT.
+        self.at("A", "printf '%s\\n' '127.0.1.1 a.test' '10.0.0.2 b.test' '10.0.0.3 w.test' >>/etc/hosts")
+        self.at("B", "printf '%s\\n' '10.0.0.1 a.test' '127.0.1.1 b.test' '10.0.0.3 w.test' >>/etc/hosts")
+        first = "lamppost setup a.test:8100 b.test --witness w.test:8200 --redis-port 6400"
+        invitations = invitations_in(self.at("B", first))
+        self.at("A", "echo {1} | {0}".format(*invitations["A"]))
+        join_witness = "echo {1} | {0}".format(*invitations["W"])
+        self.assert_refused("W", join_witness, "through NAT")
+        self.at("W", join_witness + " --id W")
+        self.assertRegex(self.at("A", "lamppost health --wait 1m"), PROTECTED)
+
     def test_three_nodes_without_redis(self):
         (block,) = blocks_of("two-hosts", "Three nodes without Redis")
         output = perform(self.pair, block)
