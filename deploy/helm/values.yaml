@@ -52,8 +52,11 @@ witness:
 env:
   LAMPPOST_KV_CLOCK: hybrid
 
-# The name of a Secret with certificates and tokens. Empty: every client that can reach a pod has full access.
+# Turns on TLS. The name of a Secret with the keys secret and access, and also witness and functions if those pods run.
+# Empty: every client that can reach a pod has full access.
 tlsSecret: ""
+# Further names for the certificates, such as that of a load balancer. They already have the names of the Services.
+tlsHosts: []
 
 # Creates a PodMonitor, which needs the Prometheus Operator.
 podMonitor: false

@@ -197,9 +197,9 @@ class Pod(threading.Thread):
                 path = f"{self.directory}/volumes/{volume['name']}"
             make_volume(path, group)
             self.volumes[volume["name"]] = path
-        self._write_files()
+        self.write_files()
 
-    def _write_files(self):
+    def write_files(self):
         """Fills the volumes of Secrets and ConfigMaps."""
         for volume in self.spec["volumes"]:
             if source := volume.get("secret"):

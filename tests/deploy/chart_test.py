@@ -23,9 +23,8 @@ LIMIT_S = 300
 SHELL = """set -euo pipefail
 helm() { "$HELM" "$@"; }
 kubectl() {
-  case "$1 $2" in
-    "exec -i") sh "exec-$3" "${@:5}" ;;
-    exec*) sh "exec-$2" "${@:4}" ;;
+  case $1 in
+    exec) sh "exec-$2" "${@:4}" ;;
     *) "$KUBECTL" "$@" ;;
   esac
 }
@@ -116,7 +115,8 @@ class ManifestTest(NamespaceTest):
         functions = {"replicas": 2, "requestStore": "etcd://a:2379,b:2379/fleet"}
         everything = {
             "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
-            "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "tlsSecret": "tls", "podMonitor": True,
+            "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "podMonitor": True,
+            "tlsSecret": "tls", "tlsHosts": ["redis.example"],
             "redis": {"mode": "independent", "timeout": "5s", "wait": "forever"},
             "spreadStrictly": False, "podLabels": {"team": "a"}, "podAnnotations": {"note": "b"},
             "priorityClassName": "system-cluster-critical", "podSecurityContext": {"runAsUser": 1000680000},
@@ -246,7 +246,7 @@ class ClusterTest(NamespaceTest):
         return status if status.get("node_id") == f"lamppost-{ordinal}" else {}
 
     def use_tls(self):
-        self.environment |= {"LAMPPOST_TLS_CA": "tls/ca.crt", "LAMPPOST_TOKEN_FILE": "tls/user-app.token"}
+        self.environment |= {"LAMPPOST_TLS_CA": "tls/ca.crt", "LAMPPOST_TOKEN_FILE": "tls/app.token"}
 
     def load(self, count):
         """Writes keys to a cluster of two nodes."""
@@ -325,18 +325,20 @@ class ClusterTest(NamespaceTest):
         self.check_removed_node_stays_removed()
         self.check_restore()
 
-        self.sh("".join(documented("TLS and tokens")[:2]))
+        self.sh("".join(documented("TLS and tokens")[:3]))
         self.use_tls()
         self.assert_converges(3)
 
     def test_tls(self):
-        self.sh(documented("TLS and tokens")[0])
+        self.sh("".join(documented("TLS and tokens")[:2]))
         self.sh(documented("Install")[0].replace("--wait", "--wait --set tlsSecret=lamppost-tls"))
         self.use_tls()
         self.assert_converges(2)
         redis = "redis-cli -h lamppost --tls --cacert tls/ca.crt"
         self.assertIn("NOAUTH", self.attempt(f"{redis} GET key-0").stdout)
-        self.assertEqual(self.sh(f"{redis} --pass $(cat tls/user-app.token) GET key-0"), "value\n")
+        self.assertEqual(self.sh(f"{redis} --pass $(cat tls/app.token) GET key-0"), "value\n")
+        self.sh(f"lamppost --node lamppost.{self.namespace}.svc:8000 get key-0")
+        self.check_new_secret()
         self.load(20000)  # Empty nodes get so many keys in a full Sync.
         self.check_restart_with_stale_names(2)
         self.check_pod_waits_for_missed_writes()
@@ -378,26 +380,26 @@ class ClusterTest(NamespaceTest):
         (addition,) = documented("A witness")
         self.sh(addition)
         self.assert_protected()
-        certificates, _, restart = documented("TLS and tokens")
-        self.sh(certificates + restart)
+        secrets, publication, _, restart = documented("TLS and tokens")
+        self.sh(secrets + publication + restart)
         self.use_tls()
         self.assert_converges(2)
         self.assert_protected()
+        self.assertEqual(self.sh("kubectl exec lamppost-witness-0 -- sh -c 'cat /etc/lamppost/tls/*'"),
+                         self.sh("cat tls/witness"))
         self.sh(addition.replace("enabled=true", "enabled=false"))
         self.assert_converges(2)
         self.assertEqual([self.status(ordinal)["redis"].get("witness") for ordinal in range(2)], [None, None])
 
-    def test_dependency_with_assigned_ids_hides_the_admin_token(self):
+    def test_dependency_with_assigned_ids(self):
         self.sh("helm create shop; rm -r shop/templates")
         values = {"tlsSecret": "shop-lamppost-tls", "podSecurityContext": dict.fromkeys(ASSIGNED_IDS)}
         write(f"{self.work}/shop/values.yaml", json.dumps({"lamppost": values}))
-        self.sh(re.sub("lamppost(?=[-,])", "shop-lamppost", documented("TLS and tokens")[0]))
+        self.sh("".join(documented("TLS and tokens")[:2]).replace("lamppost-tls", "shop-lamppost-tls"))
         self.assertIn("shop-lamppost-1", self.sh(documented("As a dependency")[0]))
         inside = "kubectl exec shop-lamppost-1 --"
         self.assertEqual(int(self.sh(f"{inside} id -u")), ASSIGNED_IDS["runAsUser"])
-        self.assertIn("ROLE_MISSING", self.attempt(f"{inside} lamppost member list").stderr)
-        search = self.attempt(f'{inside} grep -rlF "$(cat tls/user-admin.token)" /etc /proc/1/environ')
-        self.assertEqual((search.returncode, search.stdout), (1, ""), search.stderr)
+        self.assertIn("shop-lamppost-0", self.sh(f"{inside} lamppost member list"))
 
     def test_liveness_fails_only_for_a_node_that_hangs(self):
         self.sh('helm install lamppost "$CHART" --set replicas=1')
@@ -407,6 +409,17 @@ class ClusterTest(NamespaceTest):
         container.signal(signal.SIGSTOP)
         self.assertFalse(container.passes(container.spec["livenessProbe"]))
         container.signal(signal.SIGCONT)
+
+    def check_new_secret(self):
+        pods = [self.pod(0), self.pod(1)]
+        steps = ["lamppost secret new | cat - tls/secret >tls/next && mv tls/next tls/secret", "sed -i 2d tls/secret"]
+        for count, step in enumerate(steps, 1):
+            self.sh(step + "\n" + documented("TLS and tokens")[1])
+            for pod in pods:
+                pod.write_files()
+                search = f"grep -c 'loaded the changed secret' {pod.log}"
+                self.wait_for("the new secret", lambda: int(self.attempt(search).stdout) >= count)
+        self.assert_converges(2)
 
     def check_growing(self, commands):
         before = [self.pod(0), self.pod(1)]
@@ -521,7 +534,7 @@ class ClusterTest(NamespaceTest):
         self.assert_converges(3)
 
     def check_removed_node_stays_removed(self):
-        *removal, deletion = documented("Remove a node")[0].replace("tls/user-admin.token", "/dev/null").splitlines()
+        *removal, deletion = documented("Remove a node")[0].splitlines()
         self.assertIn("delete pvc", deletion)
         # kubectl has scaled this StatefulSet before.
         self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))
@@ -551,12 +564,13 @@ class ClusterTest(NamespaceTest):
     def check_function_servers(self):
         os.makedirs(f"{self.work}/functions")
         write(f"{self.work}/functions/look.json", json.dumps({"command": ["./look.sh"], "result": "text"}))
-        write(f"{self.work}/functions/look.sh", "#!/bin/sh\nmktemp && ls /etc/lamppost/tls\n")
+        write(f"{self.work}/functions/look.sh", "#!/bin/sh\nmktemp && cat /etc/lamppost/tls/*\n")
         self.sh(documented("Function servers")[0])
         first, second = [pod for name, pod in self.kubelet.pods.items() if "functions" in name]
-        call = "lamppost --server lamppost-functions:5000 --token-file tls/user-admin.token call look --request-id one"
+        self.sh("lamppost secret token tls/functions >tls/admin.token")
+        call = "lamppost --server lamppost-functions:5000 --token-file tls/admin.token call look --request-id one"
         result = self.sh(call + " -o raw")
-        self.assertEqual(result.split()[1:], ["access", "ca.crt", "server-functions.crt", "server-functions.key"])
+        self.assertEqual(result.split()[1:], self.sh("cat tls/access tls/functions").split())
         self.assertEqual(len(set(self.sh("grep -ho 'message=serving [^ ]*' *-functions-*.log").splitlines())), 2)
         # New servers replay the outcome: a second run would create another file.
         self.sh(f"kubectl delete pod {first.name} {second.name}\n"

@@ -22,6 +22,14 @@ placeholder=''     # The process that answers there.
 
 host_of() { echo "$1.$name-nodes"; }
 
+# No server may have run in this pod yet, so the files for lamppost come from the secret itself.
+log_in() {
+  [ -n "${LAMPPOST_KV_SECRET_FILE:-}" ] || return 0
+  export LAMPPOST_TLS_CA=$RUNTIME_DIRECTORY/join.crt LAMPPOST_TOKEN_FILE=$RUNTIME_DIRECTORY/join.token
+  lamppost secret authority "$LAMPPOST_KV_SECRET_FILE" >"$LAMPPOST_TLS_CA"
+  lamppost secret token "$LAMPPOST_KV_SECRET_FILE" >"$LAMPPOST_TOKEN_FILE"
+}
+
 # status_at ADDRESS: prints the status of the node there as JSON. Fails unless the node belongs to this cluster.
 status_at() {
   # The exit code of status is the verdict on the whole cluster, which is not safe while a node joins.
@@ -128,6 +136,7 @@ copy_from() {
 echo "the volume has no data: waiting until a pod offers its data, or until all pods report that they have no data"
 if [ "$ordinal" != 0 ] && [ ! -d "$copy" ]; then start_placeholder; fi
 while true; do
+  log_in
   if pod=$(find_source) && has_state "$pod" "$source_states"; then
     stop_placeholder
     if copy_from "$pod"; then break; fi

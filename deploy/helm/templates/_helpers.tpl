@@ -192,6 +192,44 @@ lifecycle:
 {{- end }}
 {{- end }}
 
+{{/* Takes "KV" or "RPC". Turns on TLS for the server, and lets lamppost in its container act as the admin. */}}
+{{- define "lamppost.tlsEnv" }}
+- {name: LAMPPOST_{{ . }}_SECRET_FILE, value: /etc/lamppost/tls/secret}
+- {name: RUNTIME_DIRECTORY, value: /run/lamppost}
+- {name: LAMPPOST_TLS_CA, value: /run/lamppost/tls/ca.crt}
+- {name: LAMPPOST_TOKEN_FILE, value: /run/lamppost/tls/admin.token}
+{{- end }}
+
+{{/* Takes the list (ROOT NAME…). Prints the names under which clients in any namespace reach these Services. */}}
+{{- define "lamppost.tlsHosts" -}}
+{{- $root := first . }}
+{{- $hosts := $root.Values.tlsHosts | default list }}
+{{- range rest . }}
+{{- $long := printf "%s.%s" . $root.Release.Namespace }}
+{{- $hosts = concat $hosts (list . $long (print $long ".svc") (print $long ".svc.cluster.local")) }}
+{{- end }}
+{{- join "," $hosts | quote }}
+{{- end }}
+
+{{- define "lamppost.tlsMounts" }}
+{{- if .Values.tlsSecret }}
+- {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
+- {name: run, mountPath: /run/lamppost}
+{{- end }}
+{{- end }}
+
+{{/* Takes the list (ROOT KEY). A pod sees only the users and its own secret, which has this key in tlsSecret. */}}
+{{- define "lamppost.tlsVolumes" }}
+{{- $key := index . 1 }}
+{{- with (index . 0).Values.tlsSecret }}
+- name: tls
+  secret:
+    secretName: {{ quote . }}
+    items: [{key: {{ $key }}, path: secret}{{ if ne $key "witness" }}, {key: access, path: access}{{ end }}]
+- {name: run, emptyDir: {medium: Memory}}
+{{- end }}
+{{- end }}
+
 {{/* The variables of both containers of a node, for lamppost-kv and for lamppost. */}}
 {{- define "lamppost.nodeEnv" -}}
 - name: LAMPPOST_KV_ID
@@ -211,15 +249,11 @@ lifecycle:
 - {name: LAMPPOST_KV_REDIS_WAIT, value: {{ quote .Values.redis.wait }}}
 {{- end }}
 {{- if .Values.tlsSecret }}
-- {name: LAMPPOST_KV_TLS_CERT, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).crt}
-- {name: LAMPPOST_KV_TLS_KEY, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).key}
-- {name: LAMPPOST_KV_TLS_CA, value: /etc/lamppost/tls/ca.crt}
+{{- include "lamppost.tlsEnv" "KV" }}
 - {name: LAMPPOST_KV_ACCESS_FILE, value: /etc/lamppost/tls/access}
+- name: LAMPPOST_KV_TLS_HOSTS
+  value: {{ include "lamppost.tlsHosts" (list . $name (printf "$(LAMPPOST_KV_ID).%s-nodes" $name)) }}
 - {name: LAMPPOST_NODE, value: "localhost:8000"}
-- {name: LAMPPOST_TLS_CA, value: /etc/lamppost/tls/ca.crt}
-# The certificate of a node has the role read.
-- {name: LAMPPOST_TLS_CERT, value: $(LAMPPOST_KV_TLS_CERT)}
-- {name: LAMPPOST_TLS_KEY, value: $(LAMPPOST_KV_TLS_KEY)}
 {{- else }}
 - {name: LAMPPOST_KV_INSECURE, value: "true"}
 {{- end }}

@@ -35,9 +35,9 @@ spec:
             - {name: LAMPPOST_RPC_FUNCTIONS_DIR, value: /etc/lamppost/functions}
             {{- end }}
             {{- if .Values.tlsSecret }}
-            - {name: LAMPPOST_RPC_TLS_CERT, value: /etc/lamppost/tls/server-functions.crt}
-            - {name: LAMPPOST_RPC_TLS_KEY, value: /etc/lamppost/tls/server-functions.key}
-            - {name: LAMPPOST_RPC_TLS_CA, value: /etc/lamppost/tls/ca.crt}
+            {{- include "lamppost.tlsEnv" "RPC" | indent 12 }}
+            - name: LAMPPOST_RPC_TLS_HOSTS
+              value: {{ include "lamppost.tlsHosts" (list . (print $name "-functions")) }}
             - {name: LAMPPOST_RPC_ACCESS_FILE, value: /etc/lamppost/tls/access}
             {{- else }}
             - {name: LAMPPOST_RPC_INSECURE, value: "true"}
@@ -56,9 +56,7 @@ spec:
             {{- if $functions.configMap }}
             - {name: functions, mountPath: /etc/lamppost/functions, readOnly: true}
             {{- end }}
-            {{- if .Values.tlsSecret }}
-            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
-            {{- end }}
+            {{- include "lamppost.tlsMounts" . | indent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
         - {name: tmp, emptyDir: {}}
@@ -66,16 +64,8 @@ spec:
         - name: functions
           configMap: {name: {{ quote . }}, defaultMode: 0555}
         {{- end }}
-        {{- with .Values.tlsSecret }}
-        # Functions can read these files, so the keys of the nodes and the admin's token are left out.
-        - name: tls
-          secret:
-            secretName: {{ quote . }}
-            items:
-              {{- range list "ca.crt" "access" "server-functions.crt" "server-functions.key" }}
-              - {key: {{ . }}, path: {{ . }}}
-              {{- end }}
-        {{- end }}
+        {{- /* Functions can read the server's files, so it has a secret of its own. */}}
+        {{- include "lamppost.tlsVolumes" (list . "functions") | indent 8 }}
 ---
 apiVersion: v1
 kind: Service

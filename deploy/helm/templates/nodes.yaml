@@ -26,18 +26,12 @@ spec:
           command: [bash, /etc/lamppost/join/join.sh]
           env:
             {{- include "lamppost.nodeEnv" . | nindent 12 }}
-            {{- if .Values.tlsSecret }}
-            - {name: LAMPPOST_TOKEN_FILE, value: /etc/lamppost/admin/user-admin.token}
-            {{- end }}
           resources: {{ toJson .Values.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lamppost}
             - {name: join, mountPath: /etc/lamppost/join, readOnly: true}
-            {{- if .Values.tlsSecret }}
-            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
-            - {name: admin, mountPath: /etc/lamppost/admin, readOnly: true}
-            {{- end }}
+            {{- include "lamppost.tlsMounts" . | indent 12 }}
       containers:
         - name: node
           image: {{ include "lamppost.image" . | quote }}
@@ -62,30 +56,11 @@ spec:
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lamppost}
-            {{- if .Values.tlsSecret }}
-            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
-            {{- end }}
+            {{- include "lamppost.tlsMounts" . | indent 12 }}
       volumes:
         - name: join
           configMap: {name: {{ $name }}-join}
-        {{- with .Values.tlsSecret }}
-        - name: admin
-          secret:
-            secretName: {{ quote . }}
-            items: [{key: user-admin.token, path: user-admin.token}]
-        # The list keeps all tokens out. It includes nodes that do not exist yet, so that scaling restarts no pod.
-        - name: tls
-          secret:
-            secretName: {{ quote . }}
-            optional: true
-            items:
-              - {key: ca.crt, path: ca.crt}
-              - {key: access, path: access}
-              {{- range until (int (max 16 $.Values.replicas)) }}
-              - {key: node-{{ $name }}-{{ . }}.crt, path: node-{{ $name }}-{{ . }}.crt}
-              - {key: node-{{ $name }}-{{ . }}.key, path: node-{{ $name }}-{{ . }}.key}
-              {{- end }}
-        {{- end }}
+        {{- include "lamppost.tlsVolumes" (list . "secret") | indent 8 }}
   volumeClaimTemplates:
     {{- include "lamppost.volumeClaim" (list . .Values.storage.size) | nindent 4 }}
 ---

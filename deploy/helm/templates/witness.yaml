@@ -46,10 +46,7 @@ spec:
             - {name: LAMPPOST_KV_METRICS_PORT, value: "9100"}
             - {name: LAMPPOST_KV_METRICS_LISTEN, value: $(POD_IP)}
             {{- if .Values.tlsSecret }}
-            - {name: LAMPPOST_KV_TLS_CERT, value: /etc/lamppost/tls/server-witness.crt}
-            - {name: LAMPPOST_KV_TLS_KEY, value: /etc/lamppost/tls/server-witness.key}
-            - {name: LAMPPOST_KV_TLS_CA, value: /etc/lamppost/tls/ca.crt}
-            - {name: LAMPPOST_KV_ACCESS_FILE, value: /etc/lamppost/tls/access}
+            {{- include "lamppost.tlsEnv" "KV" | indent 12 }}
             {{- else }}
             - {name: LAMPPOST_KV_INSECURE, value: "true"}
             {{- end }}
@@ -61,18 +58,10 @@ spec:
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lamppost}
-            {{- if .Values.tlsSecret }}
-            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
-            {{- end }}
-      {{- with .Values.tlsSecret }}
+            {{- include "lamppost.tlsMounts" . | indent 12 }}
+      {{- if .Values.tlsSecret }}
       volumes:
-        - name: tls
-          secret:
-            secretName: {{ quote . }}
-            items:
-              {{- range list "ca.crt" "access" "server-witness.crt" "server-witness.key" }}
-              - {key: {{ . }}, path: {{ . }}}
-              {{- end }}
+        {{- include "lamppost.tlsVolumes" (list . "witness") | indent 8 }}
       {{- end }}
   volumeClaimTemplates:
     {{- include "lamppost.volumeClaim" (list . .Values.witness.storageSize) | nindent 4 }}
