@@ -12,7 +12,7 @@ Metadata:
       - Label: {default: All that the labs need}
         Parameters: [Mode, PackageUrl, PackageSha256, KeyName]
       - Label: {default: Only for production}
-        Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr, RedisPasswordSha256, WitnessUrl]
+        Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr, SecretName, RedisPasswordSha256, WitnessUrl]
       - Label: {default: Further settings}
         Parameters: [SshCidr, ClusterName, Clock, Functions, ImageId, LabImageId, InstanceType, DataGiB]
 
@@ -45,6 +45,11 @@ Parameters:
       for teaching; auto: hybrid with a Redis password, otherwise logical
     Default: auto
     AllowedValues: [auto, hybrid, logical]
+  SecretName:
+    Type: String
+    Description: The SecureString in Parameter Store that contains the output of 'lamppost secret new'
+    Default: /lamppost/secret
+    AllowedPattern: (/[A-Za-z0-9._-]+)+
   RedisPasswordSha256:
     Type: String
     Description: The SHA-256 of a long random password, to serve Redis clients on port 6379; empty for no Redis port
@@ -54,10 +59,10 @@ Parameters:
     Type: String
     Description: >-
       For two nodes with a Redis password: the URL of a running witness, which keeps locks, ids and queues exact during
-      a cut; empty for none. Each stack at one witness needs its own ClusterName
+      a cut; empty for none
     Default: ""
-    AllowedPattern: (http://[A-Za-z0-9.-]+:[0-9]{1,5})?
-    ConstraintDescription: a URL such as http://10.0.0.3:8000
+    AllowedPattern: (https://[A-Za-z0-9.-]+:[0-9]{1,5})?
+    ConstraintDescription: a URL such as https://10.0.0.3:8000
   Functions:
     Type: String
     Description: Whether to start a function server on another instance
@@ -65,7 +70,7 @@ Parameters:
     AllowedValues: ["true", "false"]
   VpcId:
     Type: String
-    Description: A VPC in which the instances can reach PackageUrl, S3 and Debian's mirrors
+    Description: A VPC in which the instances can reach PackageUrl, S3, Parameter Store and Debian's mirrors
     Default: ""
     AllowedPattern: (vpc-[0-9a-f]+)?
   SubnetA:
@@ -85,7 +90,7 @@ Parameters:
     AllowedPattern: (subnet-[0-9a-f]+)?
   ClientCidr:
     Type: String
-    Description: The clients' network, which can use the store and the functions; traffic is in plain text
+    Description: The clients' network, which can reach the store and the functions
     Default: 10.0.0.0/8
     AllowedPattern: ([0-9]{1,3}\.){3}[0-9]{1,3}/([89]|[12][0-9]|3[0-2])
     ConstraintDescription: an IPv4 network such as 10.1.0.0/16, no larger than a /8
@@ -147,6 +152,7 @@ Rules:
 
 Conditions:
   IsLabs: !Equals [!Ref Mode, labs]
+  IsProduction: !Not [!Condition IsLabs]
   HasSshCidr: !Not [!Equals [!Ref SshCidr, ""]]
   HasNodeC: !Or [!Condition IsLabs, !Not [!Equals [!Ref SubnetC, ""]]]
   HasRedis: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
@@ -154,8 +160,8 @@ Conditions:
 
 Mappings:
   # The script that each instance runs once, as root. Lines before it set MODE, ROLE, NODE_ID, PORT, PEERS, CLUSTER,
-  # CLOCK, REDIS_SHA256, WITNESS_URL, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts runs the same text on test
-  # hosts.
+  # CLOCK, REDIS_SHA256, WITNESS_URL, REGION, SECRET_NAME, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts runs
+  # the same text on test hosts.
   UserData:
     Script:
       Text: |
@@ -196,30 +202,50 @@ Mappings:
           mount "$disk" /var/lib/lamppost
         }
 
-        install_package() {
-          local package deadline
-          package=$(mktemp -d)/lamppost.deb
-          curl -fsSL --retry 8 --retry-all-errors --connect-timeout 20 --speed-time 20 -o "$package" "$PACKAGE_URL"
-          echo "$PACKAGE_SHA256  $package" | sha256sum --check --quiet
-          chmod 755 "${package%/*}"
-          # At the first boot, another updater may hold a lock of apt or dpkg, and the package lists may be missing.
-          deadline=$((SECONDS + 900))
-          until apt-get -q -y install --no-install-recommends "$package"; do
+        # At the first boot, another updater may hold a lock of apt or dpkg, and the package lists may be missing.
+        apt_install() {
+          local deadline=$((SECONDS + 900))
+          until apt-get -q -y install --no-install-recommends "$1"; do
             ((SECONDS < deadline)) || exit 1
             sleep 5
             apt-get -q update || true
           done
+        }
+
+        install_package() {
+          local package
+          package=$(mktemp -d)/lamppost.deb
+          curl -fsSL --retry 8 --retry-all-errors --connect-timeout 20 --speed-time 20 -o "$package" "$PACKAGE_URL"
+          echo "$PACKAGE_SHA256  $package" | sha256sum --check --quiet
+          chmod 755 "${package%/*}"
+          apt_install "$package"
           rm -r "${package%/*}"
         }
 
+        # The secret passes only through a pipe, so it is in no log and no list of processes.
+        install_secret() {
+          [ "$MODE" != labs ] || return 0
+          local user=lamppost
+          local source=(aws ssm get-parameter --region "${REGION:-}" --name "${SECRET_NAME:-}" --with-decryption
+            --query Parameter.Value --output text)
+          # Functions can read the files of their server, so it gets a secret of its own.
+          [ "$ROLE" = kv ] || user=lamppost-rpc source=(lamppost secret new)
+          command -v "${source[0]}" >/dev/null || apt_install awscli
+          "${source[@]}" | install -o "$user" -m 600 /dev/stdin /etc/lamppost/secret
+          touch /etc/lamppost/access
+          security=(SECRET_FILE=/etc/lamppost/secret ACCESS_FILE=/etc/lamppost/access)
+          [ "$ROLE" = kv ] || return 0
+          # The defaults of root's lamppost command.
+          printf 'LAMPPOST_%s\n' "NODE=https://127.0.0.1:$PORT" "TLS_CA=/run/lamppost/kv-$NODE_ID/tls/ca.crt" \
+            "TOKEN_FILE=/run/lamppost/kv-$NODE_ID/tls/admin.token" >/etc/lamppost/client.env
+        }
+
         start_kv() {
-          local settings=("PORT=$PORT" "PEERS=$PEERS" "CLUSTER=$CLUSTER")
+          local settings=("PORT=$PORT" "PEERS=$PEERS" "CLUSTER=$CLUSTER" "${security[@]}")
           [ "$CLOCK" = auto ] || settings+=("CLOCK=$CLOCK")
-          [ "$MODE" != labs ] || settings+=(ENABLE_FAULTS=true)
           if [ -n "$REDIS_SHA256" ]; then
             echo "app read,write sha256:$REDIS_SHA256" >/etc/lamppost/access
-            # Without TLS, only the security group protects the other port.
-            settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access INSECURE=true)
+            settings+=(REDIS_PORT=6379)
           fi
           [ -z "${WITNESS_URL:-}" ] || settings+=("REDIS_WITNESS=$WITNESS_URL")
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
@@ -229,19 +255,20 @@ Mappings:
 
         # Two nodes also serve without their witness, so a wrong URL would otherwise show only when a node fails.
         await_witness() {
-          lamppost --node "127.0.0.1:$PORT" health --wait 1m
+          lamppost health --wait 1m
         }
 
         start_rpc() {
-          local settings=("PORT=$PORT" INSECURE=true)
-          [ "$MODE" != labs ] || settings+=(ENABLE_FAULTS=true)
-          printf 'LAMPPOST_RPC_%s\n' "${settings[@]}" >/etc/lamppost/rpc.env
+          printf 'LAMPPOST_RPC_%s\n' "PORT=$PORT" "${security[@]}" >/etc/lamppost/rpc.env
           systemctl enable --now lamppost-rpc
         }
 
+        security=(INSECURE=true ENABLE_FAULTS=true)  # For the labs.
         trap signal_stack EXIT
         trap 'exit 1' HUP INT TERM
-        for step in prepare_disk install_package "start_$ROLE" ${WITNESS_URL:+await_witness}; do "$step"; done
+        for step in prepare_disk install_package install_secret "start_$ROLE" ${WITNESS_URL:+await_witness}; do
+          "$step"
+        done
 
 Resources:
   # The labs get a VPC of their own, because a template cannot look up the default VPC and its subnets.
@@ -296,7 +323,6 @@ Resources:
           # All protocols and ports, so that ping and the students' own servers work, too.
           - {IpProtocol: "-1", CidrIp: !GetAtt LabVpc.CidrBlock, Description: the VPC}
         - - {IpProtocol: tcp, FromPort: 22, ToPort: 22, CidrIp: !If [HasSshCidr, !Ref SshCidr, !Ref ClientCidr]}
-          # The ports of the store ask for no password, so they would let clients bypass that of the Redis port.
           - !If
             - HasRedis
             - {IpProtocol: tcp, FromPort: 6379, ToPort: 6379, CidrIp: !Ref ClientCidr, Description: Redis clients}
@@ -356,6 +382,27 @@ Resources:
       PrivateIpAddress: !If [IsLabs, 10.0.0.14, !Ref AWS::NoValue]
       GroupSet: [!GetAtt SecurityGroup.GroupId]
 
+  # Only the nodes may read the secret. The function server has no role.
+  NodeRole:
+    Type: AWS::IAM::Role
+    Condition: IsProduction
+    Properties:
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement: [{Effect: Allow, Principal: {Service: ec2.amazonaws.com}, Action: "sts:AssumeRole"}]
+      Policies:
+        - PolicyName: read-secret
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: ssm:GetParameter
+                Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter${SecretName}
+  NodeProfile:
+    Type: AWS::IAM::InstanceProfile
+    Condition: IsProduction
+    Properties: {Roles: [!Ref NodeRole]}
+
   LaunchTemplate:
     Type: AWS::EC2::LaunchTemplate
     Properties:
@@ -381,6 +428,7 @@ Resources:
     Properties:
       LaunchTemplate: {LaunchTemplateId: !Ref LaunchTemplate, Version: !GetAtt LaunchTemplate.LatestVersionNumber}
       NetworkInterfaces: [{DeviceIndex: "0", NetworkInterfaceId: !Ref InterfaceA}]
+      IamInstanceProfile: !If [IsProduction, !Ref NodeProfile, !Ref AWS::NoValue]
       PropagateTagsToVolumeOnCreation: true
       Tags:
         - {Key: Name, Value: !Sub "${AWS::StackName}-A"}
@@ -389,8 +437,9 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - !Sub MODE=${Mode} ROLE=kv NODE_ID=A PORT=8000
-            - !Sub PEERS=http://${InterfaceB.PrimaryPrivateIpAddress}:8001
-            - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub PEERS=${InterfaceB.PrimaryPrivateIpAddress}:8001
+            - !If [HasNodeC, !Sub "PEERS+=,${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub REGION=${AWS::Region} SECRET_NAME=${SecretName}
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
             - !Sub WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
@@ -401,6 +450,7 @@ Resources:
     Properties:
       LaunchTemplate: {LaunchTemplateId: !Ref LaunchTemplate, Version: !GetAtt LaunchTemplate.LatestVersionNumber}
       NetworkInterfaces: [{DeviceIndex: "0", NetworkInterfaceId: !Ref InterfaceB}]
+      IamInstanceProfile: !If [IsProduction, !Ref NodeProfile, !Ref AWS::NoValue]
       PropagateTagsToVolumeOnCreation: true
       Tags:
         - {Key: Name, Value: !Sub "${AWS::StackName}-B"}
@@ -409,8 +459,9 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - !Sub MODE=${Mode} ROLE=kv NODE_ID=B PORT=8001
-            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000
-            - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub PEERS=${InterfaceA.PrimaryPrivateIpAddress}:8000
+            - !If [HasNodeC, !Sub "PEERS+=,${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub REGION=${AWS::Region} SECRET_NAME=${SecretName}
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
             - !Sub WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
@@ -422,6 +473,7 @@ Resources:
     Properties:
       LaunchTemplate: {LaunchTemplateId: !Ref LaunchTemplate, Version: !GetAtt LaunchTemplate.LatestVersionNumber}
       NetworkInterfaces: [{DeviceIndex: "0", NetworkInterfaceId: !Ref InterfaceC}]
+      IamInstanceProfile: !If [IsProduction, !Ref NodeProfile, !Ref AWS::NoValue]
       PropagateTagsToVolumeOnCreation: true
       Tags:
         - {Key: Name, Value: !Sub "${AWS::StackName}-C"}
@@ -430,8 +482,9 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - !Sub MODE=${Mode} ROLE=kv NODE_ID=C PORT=8002
-            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000
-            - !Sub PEERS+=,http://${InterfaceB.PrimaryPrivateIpAddress}:8001
+            - !Sub PEERS=${InterfaceA.PrimaryPrivateIpAddress}:8000
+            - !Sub PEERS+=,${InterfaceB.PrimaryPrivateIpAddress}:8001
+            - !Sub REGION=${AWS::Region} SECRET_NAME=${SecretName}
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !Sub SIGNAL_URL='${Signals}'
@@ -454,7 +507,7 @@ Resources:
             - !Sub SIGNAL_URL='${Signals}'
             - !FindInMap [UserData, Script, Text]
 
-  # The stack fails unless every instance reports that it serves. A handle is a presigned URL, so the instances need
+  # The stack fails unless every instance reports that it serves. A handle is a presigned URL, so a report needs
   # neither a role nor the tools of AWS.
   Signals:
     Type: AWS::CloudFormation::WaitConditionHandle
@@ -468,20 +521,29 @@ Resources:
 
 Outputs:
   Write:
-    Value: !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000 put x 10
+    Value: !Join
+      - ""
+      - - !If [IsLabs, lamppost --node http, lamppost --node https]
+        - !Sub ://${InterfaceA.PrimaryPrivateIpAddress}:8000 put x 10
   Read:
-    Value: !Sub lamppost --node http://${InterfaceB.PrimaryPrivateIpAddress}:8001 get x
+    Value: !Join
+      - ""
+      - - !If [IsLabs, lamppost --node http, lamppost --node https]
+        - !Sub ://${InterfaceB.PrimaryPrivateIpAddress}:8001 get x
   Status:
     Value: !Join
       - ""
-      - - !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000,
-        - !Sub http://${InterfaceB.PrimaryPrivateIpAddress}:8001
-        - !If [HasNodeC, !Sub ",http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
-        - " status"
+      - - !If [IsLabs, lamppost --node http, lamppost --node https]
+        - !Sub ://${InterfaceA.PrimaryPrivateIpAddress}:8000 status
   Redis:
     Condition: HasRedis
     Description: Asks for the password; the nodes act as one Redis, so clients or a balancer can use any of them
     Value: !Sub redis-cli -h ${InterfaceA.PrimaryPrivateIpAddress} --askpass GET x
   Call:
     Condition: HasFunctions
-    Value: !Sub lamppost --server ${InterfaceRpc.PrimaryPrivateIpAddress}:5000 call add a=1 b=2
+    Value: !Join
+      - " "
+      - - !Sub lamppost --server ${InterfaceRpc.PrimaryPrivateIpAddress}:5000
+        - !If [IsLabs, !Ref AWS::NoValue, --tls-ca /run/lamppost/rpc/tls/ca.crt]
+        - !If [IsLabs, !Ref AWS::NoValue, --token-file /run/lamppost/rpc/tls/admin.token]
+        - call add a=1 b=2

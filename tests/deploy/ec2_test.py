@@ -3,6 +3,7 @@
 Also runs the commands of docs/lab.md for instances made by hand.
 """
 
+import base64
 import concurrent.futures
 import fcntl
 import functools
@@ -34,6 +35,14 @@ SIGNAL_PATH = "/signals?Expires=1&Signature=a%2Fb"
 READER = "198.51.100.7"
 STRANGER = "192.0.2.1"
 USER_DATA_BYTES_MAX = 16 << 10
+SECRET = "lps_" + base64.urlsafe_b64encode(bytes(32) + hashlib.sha256(b"lps_" + bytes(32)).digest()[:4]).decode()
+# Stands in for the command line of AWS at an instance with the nodes' role.
+AWS = f"""#!/bin/sh
+case $* in
+  "ssm get-parameter --region here --name /lamppost/secret --with-decryption "*) echo {SECRET} ;;
+  *) exit 254 ;;
+esac
+"""
 
 
 class TemplateLoader(yaml.SafeLoader):
@@ -55,7 +64,7 @@ class Stack:
             self._template = yaml.load(file, TemplateLoader)
         declared = self._template["Parameters"]
         self.values = {name: each["Default"] for name, each in declared.items() if "Default" in each}
-        self.values.update(parameters, **{"AWS::NoValue": None})
+        self.values.update(parameters, **{"AWS::NoValue": None, "AWS::Region": "here"})
         self.missing_parameters = set(declared) - set(self.values)
         self.unknown_parameters = set(parameters) - set(declared)
 
@@ -108,6 +117,9 @@ class Stack:
     def property(self, resource, name):
         return self.evaluate(self._existing("Resources")[resource]["Properties"][name])
 
+    def has_role(self, instance):
+        return self.evaluate(self._existing("Resources")[instance]["Properties"].get("IamInstanceProfile")) is not None
+
     def output(self, name):
         return self.evaluate(self._existing("Outputs")[name]["Value"])
 
@@ -123,9 +135,10 @@ class Stack:
 
 
 def documented_stack(section):
-    """Returns the stack that the first command in a section of docs/ec2.md deploys."""
+    """Returns the stack that a section of docs/ec2.md deploys."""
     tools = f"aws() {{ printf '%s\\n' \"$@\"; }}; curl() {{ echo {READER}; }}; sha256sum() {{ :; }}\n"
-    words = subprocess.check_output(["bash", "-ec", tools + blocks_of("ec2", section)[0]], text=True)
+    (deployment,) = [block for block in blocks_of("ec2", section) if "cloudformation deploy" in block]
+    words = subprocess.check_output(["bash", "-ec", tools + deployment], text=True)
     return Stack(**dict(re.findall(r"(?m)^(\w+)=(.*)", words)))
 
 
@@ -226,8 +239,13 @@ class TemplateTest(unittest.TestCase):
 
     def test_witness_needs_two_nodes_with_a_redis_port(self):
         self.assertEqual(production_stack(SubnetC="subnet-c").broken_rules(), [])
-        self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", WitnessUrl="http://w:8000").broken_rules()),
+        self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", WitnessUrl="https://w:8000").broken_rules()),
                          "SubnetC.*RedisPasswordSha256")
+
+    def test_only_the_nodes_of_production_may_read_the_secret(self):
+        for section, expected in ("The labs", []), ("Production", ["NodeA", "NodeB", "NodeC"]):
+            stack = documented_stack(section)
+            self.assertEqual(list(filter(stack.has_role, stack.instances())), expected)
 
     def test_stack_waits_for_every_instance(self):
         for mode, subnet, functions in itertools.product(["labs", "production"], ["", "subnet-c"], ["true", "false"]):
@@ -315,6 +333,9 @@ class UserDataTest(HostsTestCase):
         # Real presigned URLs are up to 2,000 characters long.
         self.assertLess(len(script) + 2 * 2000, USER_DATA_BYTES_MAX)
         host.write("/root/user-data", script)
+        if stack.has_role(instance):
+            host.write("/usr/bin/aws", AWS)
+            host.run("chmod 755 /usr/bin/aws")
         host.run("set -o pipefail; chmod 700 /root/user-data; "
                  "DATA_DISK=$(cat /root/disk) /root/user-data 2>&1 | tee /root/log", limit_s=300)
 
@@ -323,6 +344,7 @@ class UserDataTest(HostsTestCase):
         for instance, host in instances.items():
             self.run_user_data(stack, instance, host)
             self.assertEqual(host.run("findmnt -no FSTYPE /var/lib/lamppost").strip(), "ext4")
+            self.assertNotIn("lps_", host.run("cat /root/user-data /root/log"))
             self.assertIn("LABEL=lamppost", host.run("cat /etc/fstab"))
         self.assertEqual([signal.partition(":")[0] for signal in self.signals.values()],
                          ["SUCCESS"] * stack.property("AllServe", "Count"))
@@ -344,16 +366,21 @@ class UserDataTest(HostsTestCase):
     def test_three_nodes_and_a_function_server(self):
         stack = Stack(SubnetC="subnet-c", Clock="hybrid")
         instances = self.deploy(stack)
-        client = instances["FunctionServer"]
+        client, functions = instances["NodeB"], instances["FunctionServer"]
         client.run(stack.output("Write") + " --replicas 3 --timeout 60s")
         self.assertEqual(client.run(stack.output("Read")).strip(), "10")
         self.assertIn(instances["NodeC"].address, client.run(stack.output("Status")))
-        self.assertIn("3", instances["NodeA"].run(stack.output("Call")))
+        self.assertIn("3", functions.run(stack.output("Call")))
+        self.assertNotIn(SECRET, functions.run("cat /etc/lamppost/secret"))
+        self.assertIn("PLAIN_TEXT", client.ask(f"lamppost --node {client.address}:8001 get x 2>&1"))
+        anonymous_call = re.sub(r"--token-file \S+", "", stack.output("Call"))
+        self.assertIn("CREDENTIALS_MISSING", functions.ask(anonymous_call + " 2>&1"))
         self.assertEqual(instances["NodeB"].run("systemctl is-enabled lamppost-kv@B").strip(), "enabled")
-        self.assertIn("hybrid", instances["NodeC"].run("lamppost --node 127.0.0.1:8002 status"))
+        self.assertIn("hybrid", instances["NodeC"].run("lamppost status"))
         self.assertNotIn(":6379", instances["NodeA"].run("ss -ltn"))
-        for name, fault in ("NodeA", "cut A B"), ("FunctionServer", "rpc lose-reply"):
-            self.assertIn("--enable-faults", instances[name].ask(f"lamppost fault {fault} 2>&1"))
+        self.assertIn("--enable-faults", client.ask("lamppost fault cut A B 2>&1"))
+        fault = stack.output("Call").replace("call add a=1 b=2", "fault rpc lose-reply")
+        self.assertIn("--enable-faults", functions.ask(fault + " 2>&1"))
 
     def test_two_nodes_with_a_redis_password(self):
         stack = Stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false", ClientCidr="10.1.0.0/16")
@@ -374,7 +401,7 @@ class UserDataTest(HostsTestCase):
         """Returns a stack of two nodes, and their hosts with that of a witness, which does not run yet."""
         stack = production_stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false")
         instances = self.boot(stack, [*stack.instances(), "Witness"])
-        stack.values["WitnessUrl"] = f"http://{instances['Witness'].address}:8000"
+        stack.values["WitnessUrl"] = f"https://{instances['Witness'].address}:8000"
         self.assertEqual(stack.broken_rules(), [])
         return stack, instances
 
@@ -387,11 +414,10 @@ class UserDataTest(HostsTestCase):
     def test_two_nodes_with_a_witness(self):
         stack, instances = self.boot_with_witness()
         instances["Witness"].copy_in(PACKAGE, "/root/lamppost.deb")
-        instances["Witness"].run("""set -e
+        instances["Witness"].run(f"""set -e
             dpkg -i /root/lamppost.deb
-            sed -E '/_TLS_|_ACCESS_/d; s/^#(.*INSECURE)/\\1/' /usr/share/doc/lamppost/examples/witness.env \\
-              >/etc/lamppost/kv-W.env
-            systemctl start lamppost-kv@W""")
+            echo {SECRET} | lamppost secret witness - >witness.secret
+            {blocks_of("ec2", "A witness")[0]}""")
         self.assertEqual(self.run_user_data_at_once(stack, instances), [None, None])
         self.assertEqual(self.signals, {"kv-A": "SUCCESS: kv-A serves", "kv-B": "SUCCESS: kv-B serves"})
         redis = f"REDISCLI_AUTH={PASSWORD} timeout 10 redis-cli"
@@ -420,6 +446,13 @@ class UserDataTest(HostsTestCase):
         with self.assertRaisesRegex(AssertionError, "lamppost-kv@A.service failed"):
             self.run_user_data(stack, "NodeA", host)
         self.assertIn("FAILURE: kv-A failed in start_kv", self.signals["kv-A"])
+
+    def test_stack_fails_without_its_secret(self):
+        stack = Stack(SecretName="/missing", **{"InterfaceB.PrimaryPrivateIpAddress": "127.0.0.1"})
+        (host,) = self.boot(stack, ["NodeA"]).values()
+        with self.assertRaises(AssertionError):
+            self.run_user_data(stack, "NodeA", host)
+        self.assertIn("FAILURE: kv-A failed in install_secret", self.signals["kv-A"])
 
     def test_download_follows_a_redirect(self):
         stack = Stack()
