@@ -331,7 +331,7 @@ class ClusterTest(NamespaceTest):
 
     def test_tls(self):
         self.sh("".join(documented("TLS and tokens")[:2]))
-        self.sh(documented("Install")[0].replace("--wait", "--wait --set tlsSecret=lamppost-tls"))
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set tlsSecret=lamppost-tls", 1))
         self.use_tls()
         self.assert_converges(2)
         redis = "redis-cli -h lamppost --tls --cacert tls/ca.crt"
@@ -358,7 +358,7 @@ class ClusterTest(NamespaceTest):
         self.check_function_servers()
 
     def test_installation_with_a_witness(self):
-        self.sh(documented("Install")[0].replace("--wait", "--wait --set witness.enabled=true"))
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set witness.enabled=true", 1))
         self.assert_converges(2)
         self.assert_protected()
         self.assertEqual(len({pod.spec["nodeName"] for pod in self.kubelet.pods.values()}), 3)
@@ -474,7 +474,7 @@ class ClusterTest(NamespaceTest):
         before = [self.pod(0), self.pod(1), self.pod("witness-0")]
         self.kubelet.held = {before[2].name}
         self.environment["CHART"] = pack_chart("7.9.0-test")
-        self.sh(documented("Upgrade")[0].replace("--wait", ""))
+        self.sh(documented("Upgrade")[0].replace("--wait", "", 1))
         self.wait_for("the witness to stop, and a node's turn",
                       lambda: not before[2].is_alive() and before[1].is_deleted.is_set())
         for _ in range(10):
@@ -538,7 +538,7 @@ class ClusterTest(NamespaceTest):
         self.assertIn("delete pvc", deletion)
         # kubectl has scaled this StatefulSet before.
         self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))
-        self.sh(documented("Add a node")[0].replace("--wait", ""))
+        self.sh(documented("Add a node")[0].replace("--wait", "", 1))
         self.wait_for("the node to learn of its removal", lambda: self.status(2).get("state") == "NODE_STATE_REMOVED")
         self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
         self.assert_converges(2)
