@@ -198,9 +198,9 @@ export function describeAgreement(state) {
 export function describeRedis({ redis }) {
   if (!redis) return undefined;
   const { mode, primary, epoch = 0, inSync = [], otherModeMembers = [] } = redis;
-  if (otherModeMembers.length > 0) return `independent; the mode differs at ${listOf(otherModeMembers)}`;
-  if (mode !== 'REDIS_MODE_PRIMARY') return 'independent';
-  const start = primary ? `primary ${primary}` : 'no primary';
+  let start = primary ? `primary ${primary}` : 'no primary';
+  if (mode !== 'REDIS_MODE_PRIMARY') start = 'independent';
+  if (otherModeMembers.length > 0) return `${start}; the mode differs at ${listOf(otherModeMembers)}`;
   return primary && inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
 }
 

@@ -296,13 +296,14 @@ Cell NodeState(const kv::v1::StatusResponse& status) {
 // "primary A, epoch 3, in sync A,B", "no primary, epoch 3, formerly in sync A,B" or "independent".
 Cell RedisSummary(const kv::v1::StatusResponse& status) {
   const kv::v1::RedisStatus& redis = status.redis();
-  if (!redis.other_mode_members().empty()) {
-    return Cell(Printable(absl::StrCat("independent; the mode differs at ",
-                                       absl::StrJoin(redis.other_mode_members(), ","))),
-                Style::kBad);
-  }
-  if (redis.mode() != kv::v1::REDIS_MODE_PRIMARY) return EnumWord(redis.mode());
+  const bool has_primary_mode = redis.mode() == kv::v1::REDIS_MODE_PRIMARY;
   std::string text = redis.primary().empty() ? "no primary" : absl::StrCat("primary ", redis.primary());
+  if (!has_primary_mode) text = EnumWord(redis.mode());
+  if (!redis.other_mode_members().empty()) {
+    absl::StrAppend(&text, "; the mode differs at ", absl::StrJoin(redis.other_mode_members(), ","));
+    return Cell(Printable(text), Style::kBad);
+  }
+  if (!has_primary_mode) return text;
   if (!redis.in_sync().empty())
     absl::StrAppend(&text, ", epoch ", redis.epoch(),
                     redis.primary().empty() ? ", formerly in sync " : ", in sync ",

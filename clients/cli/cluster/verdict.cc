@@ -143,6 +143,7 @@ class FindingSearch {
 
   std::vector<Verdict::Finding> Run() && {
     ForEachAnswer(&FindingSearch::FindImpairment);
+    ForEachAnswer(&FindingSearch::FindTooManyMembers);
     FindRejections();
     FindLostMembers();
     FindCuts();
@@ -196,6 +197,17 @@ class FindingSearch {
     } else if (refusal == kv::v1::WRITE_REFUSAL_SHUTTING_DOWN) {
       Add({id + " is stopping", "Start it again afterwards."});
     }
+  }
+
+  // A peer without an id has never answered, and may be the node's own address.
+  void FindTooManyMembers(const kv::v1::StatusResponse& status) {
+    const auto is_known = [](const kv::v1::PeerStatus& peer) { return !peer.node_id().empty(); };
+    if (status.redis().mode() != kv::v1::REDIS_MODE_PRIMARY || absl::c_count_if(status.peers(), is_known) < 2)
+      return;
+    Add({"the cluster has more than the two members that the Redis fail-over serves",
+         "Keep two with 'lamppost member remove', or give every node --redis-mode independent; see 'More "
+         "than "
+         "two nodes' in docs/failover.md."});
   }
 
   static bool IsRejection(const Report& report) { return report.peer->state() == kv::v1::PEER_STATE_REFUSED; }
@@ -303,7 +315,7 @@ class FindingSearch {
   void FindWrongRedisSetUp(const kv::v1::StatusResponse& status) {
     const kv::v1::RedisStatus& redis = status.redis();
     if (!redis.other_mode_members().empty()) {
-      Add({"the members have different Redis modes, so each runs the commands of its own clients",
+      Add({"the members have different Redis modes, so they do not act as one Redis",
            "Give all of them --redis-port and the same --redis-mode."});
     }
     if (redis.has_witness() && !redis.witness().answers()) AddWitnessProblem(redis.witness());
@@ -388,7 +400,7 @@ std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& servi
   if (!cluster.HasPrimaryMode()) return Enumerate(replicas) + " serve and are in sync";
   replicas.erase(*serving.begin());
   const std::string roles =
-      absl::StrCat(*serving.begin(), " serves, ", WithVerb(replicas, "is", "are"), " in sync, and ");
+      absl::StrCat(*serving.begin(), " serves, ", Enumerate(replicas), " is in sync, and ");
   if (cluster.answers().front()->redis().has_witness()) return roles + "the witness lets either go on alone";
   return roles + "any node may fail, but a cut would make two primaries, because there is no witness";
 }

@@ -114,6 +114,8 @@ TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
             "the wall clocks of A and B differ by more than a second");
   EXPECT_THAT(first_finding({Answer('A', "B", "redis { other_mode_members: 'B' }")}),
               ::testing::StartsWith("the members have different Redis modes"));
+  EXPECT_EQ(first_finding({Answer('A', "BC", Redis(""), kLost)}),
+            "the cluster has more than the two members that the Redis fail-over serves");
   EXPECT_EQ(first_finding({Answer('A', ""), Answer('B', "")}), "A does not know B as a member");
   EXPECT_EQ(
       first_finding({Answer('A', "B", "",

@@ -126,8 +126,14 @@ class Planner {
     absl::StatusOr<Layout> layout =
         is_as_installed ? LayoutOf(*installed_)
                         : Layout::Parse(request_.hosts, request_.witness, request_.redis_port);
-    if (layout.ok()) layout_ = *std::move(layout);
-    return layout.status();
+    if (!layout.ok()) return layout.status();
+    layout_ = *std::move(layout);
+    // The operator may have given an installed node another mode.
+    if (installed_ || layout_.redis_port == 0 || layout_.nodes.size() <= 2) return absl::OkStatus();
+    return Refusal(
+        "the Redis fail-over serves one or two nodes; name two hosts, and a third one with --witness. For "
+        "more "
+        "nodes, omit --redis-port, and then give each node a Redis port with --redis-mode independent");
   }
 
   absl::Status FindSelf() {

@@ -196,6 +196,10 @@ TEST_F(SetupPlanTest, RefusesWrongAddresses) {
   request_.hosts = {"a", "b"};
   hosts_["a"].addresses.insert("w");
   EXPECT_THAT(RefusalAt("a"), HasSubstr("a host of their own"));
+  request_.hosts = {"a", "b", "c"};
+  request_.witness.clear();
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("name two hosts, and a third one with --witness"));
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("--redis-mode independent"));
 }
 
 TEST_F(SetupPlanTest, HostBehindNatNamesItself) {

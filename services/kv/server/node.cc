@@ -127,20 +127,15 @@ void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
   witness->set_problem(status.problem);
 }
 
-// failover: null in the mode independent. A node with a witness never becomes independent; it reports a
-// member in another mode as the problem of its witness.
+// failover: null in the mode independent.
 void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
-  const std::optional<WitnessStatus> witness =
-      failover == nullptr ? std::nullopt : failover->status().witness;
-  const bool has_witness = witness && !witness->url.empty();
+  redis->set_mode(failover == nullptr ? v1::REDIS_MODE_INDEPENDENT : v1::REDIS_MODE_PRIMARY);
   for (const Peer& peer : replica.peers()) {
-    if (!has_witness && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
+    if (!peer.is_retired() && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
       redis->add_other_mode_members(peer.node_id());
   }
-  const bool is_mixed = !redis->other_mode_members().empty();
-  redis->set_mode(failover == nullptr || is_mixed ? v1::REDIS_MODE_INDEPENDENT : v1::REDIS_MODE_PRIMARY);
   if (failover == nullptr) {
-    if (!is_mixed) return;
+    if (redis->other_mode_members().empty()) return;
     return redis->set_detail(
         absl::StrCat("runs Redis commands independently, although --redis-mode is primary at ",
                      absl::StrJoin(redis->other_mode_members(), ",")));
@@ -152,7 +147,7 @@ void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus
   redis->set_detail(status.detail);
   redis->set_primaries_met(status.primaries_met);
   redis->set_undone_keys(status.undone_keys);
-  if (witness) FillWitness(*witness, redis->mutable_witness());
+  if (status.witness) FillWitness(*status.witness, redis->mutable_witness());
 }
 
 }  // namespace
@@ -283,6 +278,24 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   return options;
 }
 
+// | the store                        | the node                                                    |
+// | replaces a damaged one           | starts, because it does not know yet which members are gone |
+// | already knows more than one peer | starts, so that an operator can remove a member             |
+// | any other                        | checks --peers without the addresses of removed members     |
+absl::Status CheckPeersOfStore(const Settings& settings, const Replica& replica) {
+  const std::vector<Peer>& peers = replica.peers();
+  const auto is_member = [](const Peer& peer) { return !peer.is_retired() && !peer.node_id().empty(); };
+  if (replica.options().replaces_store || std::ranges::count_if(peers, is_member) > 1)
+    return absl::OkStatus();
+  std::vector<Address> listed = settings.peers;
+  std::erase_if(listed, [&](const Address& address) {
+    return std::ranges::any_of(peers, [&](const Peer& peer) {
+      return peer.is_retired() && peer.address() == NodeUrl(settings, address);
+    });
+  });
+  return CheckPeersFitRedisMode(listed, settings);
+}
+
 // Hides heartbeats from an interceptor. They would outnumber the calls of most clients in the metrics.
 class WithoutHeartbeats : public grpc::experimental::ServerInterceptorFactoryInterface {
  public:
@@ -365,6 +378,7 @@ absl::Status Node::OpenReplica() {
       Replica::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get());
   if (!replica.ok()) return replica.status();
   replica_ = *std::move(replica);
+  if (absl::Status status = CheckPeersOfStore(settings_, *replica_); !status.ok()) return status;
   if (!settings_.failover) return absl::OkStatus();
   absl::StatusOr<std::unique_ptr<Failover>> failover =
       Failover::Open(*settings_.failover, replica_.get(), *storage_,

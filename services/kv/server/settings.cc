@@ -137,16 +137,17 @@ void Declare(CLI::App* app, Flags* flags) {
       ->check(CLI::Range(1, 64))
       ->type_name("N");
   app->add_option("--redis-mode", flags->redis_mode,
-                  "Choose where Redis commands run. primary: at one node, so that connected nodes act as one "
-                  "Redis; independent: at the client's node, for distant sites; if not given, primary")
+                  "Choose where Redis commands run. primary: at one of at most two nodes, which act as one "
+                  "Redis; independent: at the client's node, for more nodes or distant sites; if not given, "
+                  "primary")
       ->check(CLI::IsMember({"primary", "independent"}));
   app->add_option("--redis-timeout", flags->redis_timeout,
                   "Replace a primary or drop a replica that is silent for this long, from 1s to 30s; the "
-                  "longest value among the members applies; if not given, 2s")
+                  "longer value of the two nodes applies; if not given, 2s")
       ->type_name("DURATION");
   app->add_option("--redis-wait", flags->redis_wait,
-                  "Wait this long for members that may have newer writes, and then serve Redis clients "
-                  "without them; if not given, 30s; no effect with --redis-witness")
+                  "Wait this long for a peer that may have newer writes, and then serve Redis clients "
+                  "without it; at least --redis-timeout; if not given, 30s; no effect with --redis-witness")
       ->type_name("DURATION|forever");
   app->add_option("--redis-witness", flags->redis_witness,
                   "Serve Redis clients without the other of two nodes only with the consent of the "
@@ -331,12 +332,14 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
     if (!wait_ms.ok()) return wait_ms.status();
     options.wait_ms = *wait_ms;
   }
-  if (!flags.redis_timeout.empty() && options.wait_ms < options.timeout_ms) {
-    return UsageError(
+  if (flags.redis_mode == "independent") return absl::OkStatus();
+  if (flags.redis_witness.empty() && options.wait_ms < options.timeout_ms) {
+    return UsageError(absl::StrCat(
         "--redis-wait is shorter than --redis-timeout, so a restarted node could serve beside the primary; "
-        "raise --redis-wait");
+        "raise --redis-wait to at least ",
+        absl::FormatDuration(absl::Milliseconds(options.timeout_ms))));
   }
-  if (flags.redis_mode != "independent") settings->failover = options;
+  settings->failover = options;
   return absl::OkStatus();
 }
 
@@ -357,18 +360,16 @@ absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) 
                                  ", but a witness is no member: use a third lamppost-kv without --peers"));
 }
 
-// --peers may list this node, too. A store may know a member that --peers lacks, or have lost its only peer.
-absl::Status CheckIsPair(const Settings& settings) {
-  if (settings.peers.size() > 2) {
-    return UsageError(absl::StrCat("--redis-witness needs exactly two members, but --peers lists ",
-                                   settings.peers.size(), " nodes: list only the two members"));
-  }
+// A store may know more members than --peers, or fewer. So Node checks --peers when it has opened its store.
+absl::Status CheckPeersOfNewNode(const Settings& settings) {
   std::error_code error;
   const bool has_store = std::ranges::any_of(
       std::filesystem::directory_iterator(settings.data_directory, error),
       [](const auto& entry) { return entry.path().filename() != security::kIssuedFolder; });
-  if (!settings.peers.empty() || has_store) return absl::OkStatus();
-  return UsageError("--redis-witness needs exactly two members: name the other node with --peers");
+  if (has_store) return absl::OkStatus();
+  if (settings.witness && settings.peers.empty())
+    return UsageError("--redis-witness needs exactly two members: name the other node with --peers");
+  return CheckPeersFitRedisMode(settings.peers, settings);
 }
 
 absl::Status TakeWitness(const Flags& flags, Settings* settings) {
@@ -383,7 +384,6 @@ absl::Status TakeWitness(const Flags& flags, Settings* settings) {
   absl::AsciiStrToLower(&witness->host);  // The nodes compare their URLs.
   absl::Status status = CheckSchemes("--redis-witness", {*witness}, *settings);
   status.Update(CheckIsThirdNode(*witness, *settings));
-  status.Update(CheckIsPair(*settings));
   settings->witness = *std::move(witness);
   return status;
 }
@@ -430,6 +430,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   // The list may name this node, and the node cannot tell by which entry.
   for (const Address& peer : settings.peers) settings.tls.hosts.push_back(peer.host);
   if (absl::Status witness = TakeWitness(flags, &settings); !witness.ok()) return witness;
+  if (absl::Status peers = CheckPeersOfNewNode(settings); !peers.ok()) return peers;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
@@ -455,6 +456,18 @@ absl::StatusOr<Settings> Check(Flags flags) {
 }
 
 }  // namespace
+
+// Behind NAT, any address of another host may lead to this node. Only another port on loopback does not.
+absl::Status CheckPeersFitRedisMode(const std::vector<Address>& peers, const Settings& settings) {
+  const auto may_be_self = [&](const Address& peer) {
+    return !IsLoopback(peer.host) || peer.port == settings.listen[0].port;
+  };
+  const size_t others = peers.size() - (std::ranges::any_of(peers, may_be_self) ? 1 : 0);
+  if (!settings.failover || others <= 1) return absl::OkStatus();
+  return UsageError(
+      "--peers lists more than one other node, but the Redis fail-over serves one or two nodes: list only "
+      "two nodes, or give every node --redis-mode independent");
+}
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv) {
   CLI::App app;

@@ -8,6 +8,7 @@
 #include <variant>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
 #include "services/kv/core/failover/options.h"
@@ -45,6 +46,10 @@ struct Settings : ServerSettings {
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);
+
+// INVALID_ARGUMENT if the node has a primary, and these entries of --peers name more than one other node. If
+// one of two entries may be the node's own address, only their answers can tell, so they pass.
+absl::Status CheckPeersFitRedisMode(const std::vector<Address>& peers, const Settings& settings);
 
 }  // namespace lamppost::kv
 

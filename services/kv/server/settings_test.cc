@@ -194,6 +194,36 @@ TEST(RedisPort, TakesATimeoutWithinItsBounds) {
   EXPECT_NE(UsageErrorText(impatient).find("raise --redis-wait"), std::string::npos);
 }
 
+std::string ErrorWithRedisPort(std::vector<const char*> more) {
+  more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});
+  return UsageErrorText(more);
+}
+
+TEST(RedisPort, RefusesAWaitBelowTheDefaultTimeout) {
+  for (const char* const wait : {"0", "1999ms"}) {
+    EXPECT_NE(ErrorWithRedisPort({"--redis-wait", wait}).find("raise --redis-wait to at least 2s"),
+              std::string::npos)
+        << wait;
+  }
+  EXPECT_EQ(ErrorWithRedisPort({"--redis-wait", "2s"}), "");
+  EXPECT_EQ(ErrorWithRedisPort({"--redis-wait", "1s", "--redis-timeout", "1s"}), "");
+}
+
+TEST(RedisPort, HasAPrimaryOnlyForTwoNodes) {
+  for (const char* const peers : {"b:1", "a:1,b:1", "a:9,b:9", "127.0.0.1:1,127.0.0.1:3", "b:1,b:1,a:1"})
+    EXPECT_EQ(ErrorWithRedisPort({"--peers", peers}), "") << peers;
+  for (const char* const peers : {"a:1,b:1,c:1", "127.0.0.1:3,localhost:4"}) {
+    const std::string error = ErrorWithRedisPort({"--peers", peers});
+    EXPECT_NE(error.find("list only two nodes, or give every node --redis-mode independent"),
+              std::string::npos)
+        << peers;
+    EXPECT_EQ(ErrorWithRedisPort({"--peers", peers, "--redis-mode", "independent"}), "") << peers;
+    EXPECT_EQ(UsageErrorText({"--id", "A", "--port", "1", "--peers", peers}), "") << peers;
+    // The store may already have three members.
+    EXPECT_EQ(ErrorWithRedisPort({"--peers", peers, "--data-dir", "."}), "") << peers;
+  }
+}
+
 std::vector<const char*> WithWitness(const char* url, std::vector<const char*> more) {
   more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2", "--redis-witness", url});
   return more;
@@ -219,7 +249,7 @@ TEST(RedisPort, RefusesAWrongSetUpOfAWitness) {
       {WithWitness("http://B:1", {"--peers", "b:1"}), "is one of --peers"},
       {WithWitness("127.0.0.1:1", {"--peers", "b:1"}), "is this node"},
       {WithWitness("127.0.0.1:1", {"--peers", "localhost:3"}), "is this node"},
-      {WithWitness("w:1", {"--peers", "a:1,b:1,c:1"}), "exactly two members"},
+      {WithWitness("w:1", {"--peers", "a:1,b:1,c:1"}), "one or two nodes"},
       {WithWitness("w:1", {}), "exactly two members"},
   };
   for (const auto& [arguments, expected] : cases) {

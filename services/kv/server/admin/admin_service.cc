@@ -28,11 +28,10 @@ using HandOverCall = RawCall<v1::HandOverRequest, v1::HandOverResponse>;
 void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
   if (absl::Status status = CheckNodeId(call->request().node_id()); !status.ok())
     return HandOverCall::Fail(std::move(call), status);
-  const std::optional<FailoverStatus> status = driver->route().status();
-  if (!status || status->is_independent) {
+  if (!driver->route().status()) {
     return HandOverCall::Fail(std::move(call),
                               MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                                        "cannot hand over: there is no primary unless every member has "
+                                        "cannot hand over: there is no primary unless the node has "
                                         "--redis-port and --redis-mode primary"));
   }
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));

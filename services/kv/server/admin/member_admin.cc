@@ -113,17 +113,22 @@ absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
                    " holds data of other nodes, which this cluster may have deleted since", kAdvice));
 }
 
-// An entry of --peers that has never answered does not count, as in Witness::HasTooManyMembers.
-absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const std::string& node_id) {
-  if (!driver.route().status().value_or(FailoverStatus()).witness) return absl::OkStatus();
+// The Redis fail-over serves two nodes, whichever of them has the mode primary. An entry of --peers that has
+// never answered does not count, because it may be this node's own address.
+absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const NodeIdentity& found) {
+  bool has_peer = false;
+  std::string with_primary = found.has_primary_mode ? found.node_id : "";
   for (const Peer& peer : replica.peers()) {
     if (peer.is_retired() || peer.node_id().empty()) continue;
-    return MakeError(
-        absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-        absl::StrCat("cannot add ", node_id, ": --redis-witness needs exactly two members; remove ",
-                     peer.node_id(), " first, or restart both nodes without the witness"));
+    has_peer = true;
+    if (peer.has_answered() && peer.report().fence != 0) with_primary = peer.node_id();
   }
-  return absl::OkStatus();
+  if (driver.route().status()) with_primary = replica.me().node_id;
+  if (!has_peer || with_primary.empty()) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+                   absl::StrCat("cannot add ", found.node_id, ": ", with_primary,
+                                " has the Redis fail-over, which serves one or two nodes; remove a member "
+                                "first, or give every node --redis-mode independent"));
 }
 
 // A Status call to another node, with everything that must outlive it.
@@ -181,7 +186,8 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (status.ok() && is_certified) status = CheckCertified(probe->context, probe->response.node_id());
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
-                                 probe->response.cluster_id(), HasDataOfOthers(probe->response)});
+                                 probe->response.cluster_id(), HasDataOfOthers(probe->response),
+                                 probe->response.redis().mode() == v1::REDIS_MODE_PRIMARY});
       });
 }
 
@@ -263,7 +269,7 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& foun
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending, found, address](Replica* replica) {
     absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(found.node_id, address);
-    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found.node_id);
+    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found);
     if (proposal.ok() && !room.ok()) proposal = room;
     const absl::Status contents = CheckContents(found, replica->cluster_id());
     if (proposal.ok() && !contents.ok()) proposal = contents;

@@ -24,6 +24,7 @@ struct NodeIdentity {
   std::string cluster;
   std::string cluster_id;           // As in StatusResponse.
   bool has_data_of_others = false;  // It holds keys that other nodes may have written.
+  bool has_primary_mode = false;    // It has a Redis port in the mode primary.
 };
 
 // Returns a channel for one call to another node. credentials: null for plain text.
