@@ -53,7 +53,7 @@ std::string ToString(const Strike& strike);
 
 struct ScheduleOptions {
   uint64_t seed = 0;
-  int nodes = 3;               // 3 to 26.
+  int nodes = 3;               // 3 to 26, or 2 if all strikes on processes are of one lane.
   int64_t length_ms = 0;       // At least kLengthMinMs.
   std::set<StrikeKind> kinds;  // At least one.
   int small_disk_node = 0;     // The node that kDiskFull strikes.

@@ -74,7 +74,7 @@ class LongRun {
 
   RunResult Run() {
     absl::StatusOr<RunEnvironment> environment =
-        PrepareEnvironment(Options(), [this](const std::string& line) { Log(line); });
+        PrepareEnvironment(ArenaOptions(), [this](const std::string& line) { Log(line); });
     if (!environment.ok()) {
       Log(absl::StrCat("this machine cannot run the test: ", environment.status().message()));
       return RunResult::kNotPossible;
@@ -99,9 +99,13 @@ class LongRun {
     Growth disk;
   };
 
+  Options ArenaOptions() const {
+    return {.nodes = options_.has_witness ? 3 : 2, .has_witness = options_.has_witness};
+  }
+
   absl::Status Start(std::unique_ptr<Network> network) {
     absl::StatusOr<std::unique_ptr<Arena>> arena =
-        Arena::Make({.has_witness = options_.has_witness}, std::move(network), SmallDisk::kNone,
+        Arena::Make(ArenaOptions(), std::move(network), SmallDisk::kNone,
                     /*tombstone_retention=*/"1m");
     if (!arena.ok()) return arena.status();
     arena_ = *std::move(arena);
@@ -140,6 +144,7 @@ class LongRun {
     ++epochs_;
     ScheduleOptions schedule;
     schedule.seed = options_.seed * 1'000'000 + epochs_;
+    schedule.nodes = arena_->size();
     schedule.length_ms = kFaultsMs;
     schedule.kinds = {StrikeKind::kKill, StrikeKind::kStop, StrikeKind::kIsolate, StrikeKind::kOneWay};
     schedule.spared_node = 0;

@@ -1,9 +1,9 @@
-// One continuous run of three nodes under load and faults, which looks for lost writes and for leaks.
+// One continuous run of two nodes under load and faults, which looks for lost writes and for leaks.
 //
-// In each epoch, clients work at all nodes while links are cut and the nodes B and C are killed or restarted.
+// In each epoch, clients work at all nodes while links are cut and node B is killed or restarted.
 // Then the clients pause, the nodes must converge, and every key of every node is compared with the model
 // (model.h). Node A is never restarted, because a restart would hide a leak of memory. With a witness, C is
-// the witness of A and B, and has no clients.
+// the witness of A and B. It has no clients, and is killed and restarted, too.
 //
 // The nodes have small write buffers and a small block cache. With the default sizes, these would take most
 // of the run to fill, and their cycles would hide the growth of everything else (growth.h).

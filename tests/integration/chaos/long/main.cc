@@ -8,7 +8,7 @@
 int main(int argc, char** argv) {
   using namespace lamppost::chaos;
   CLI::App app(
-      "long_run: tests three nodes with kills, cuts and restarts for a long time, and checks that they lose "
+      "long_run: tests two nodes with kills, cuts and restarts for a long time, and checks that they lose "
       "no write and that their memory and disk usage level off.");
   LongRunOptions options;
   app.add_option("--minutes", options.minutes, "Run for this many minutes; below 60, growth is not judged")
@@ -17,7 +17,7 @@ int main(int argc, char** argv) {
   app.add_option("--seed", options.seed, "The seed of the fault schedule and of the clients' operations")
       ->capture_default_str();
   app.add_flag("--witness", options.has_witness,
-               "Run two nodes and their witness, and also check that no id is given twice");
+               "Give the nodes a witness, and also check that no id is given twice");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
