@@ -39,7 +39,7 @@ class RecordCache::Shard {
  public:
   explicit Shard(uint64_t bytes_max) : bytes_max_(bytes_max) {}
   ~Shard() {
-    for (const Place& place : entries_) Free(place.entry);
+    for (const Handle& handle : entries_) Free(handle.entry);
   }
 
   absl::Mutex& mutex() { return mutex_; }
@@ -59,7 +59,7 @@ class RecordCache::Shard {
     return value;
   }
 
-  void PrefetchPlace(const Key& key) const { entries_.prefetch(key); }
+  void PrefetchHandle(const Key& key) const { entries_.prefetch(key); }
   void PrefetchEntry(const Key& key) const {
     constexpr size_t kLineBytes = 64;
     const auto it = entries_.find(Hashed{key.hash});
@@ -101,7 +101,7 @@ class RecordCache::Shard {
     char* value() { return key() + key_bytes; }
   };
   // With the hash, the table grows without reading its entries.
-  struct Place {
+  struct Handle {
     uint64_t hash;
     Entry* entry;
   };
@@ -114,22 +114,22 @@ class RecordCache::Shard {
   };
   struct Equal {
     using is_transparent = void;
-    bool operator()(const Place& a, const Place& b) const { return a.entry == b.entry; }
-    bool operator()(const Place& place, const Hashed& hashed) const { return place.hash == hashed.hash; }
-    bool operator()(const Place& place, const Key& key) const {
-      return place.hash == key.hash && place.entry->space == key.space &&
-             absl::string_view(place.entry->key(), place.entry->key_bytes) == key.bytes;
+    bool operator()(const Handle& a, const Handle& b) const { return a.entry == b.entry; }
+    bool operator()(const Handle& handle, const Hashed& hashed) const { return handle.hash == hashed.hash; }
+    bool operator()(const Handle& handle, const Key& key) const {
+      return handle.hash == key.hash && handle.entry->space == key.space &&
+             absl::string_view(handle.entry->key(), handle.entry->key_bytes) == key.bytes;
     }
   };
   static constexpr size_t kSlackBytes = 64;
-  static constexpr size_t kOverheadBytes = sizeof(Entry) + 2 * sizeof(Place);
+  static constexpr size_t kOverheadBytes = sizeof(Entry) + 2 * sizeof(Handle);
 
   Entry* Add(const Key& key, size_t size) {
     const size_t capacity = (size + 15) / 16 * 16;
     Entry* const entry = new (::operator new(sizeof(Entry) + capacity)) Entry{
         0, static_cast<uint16_t>(capacity), static_cast<uint16_t>(key.bytes.size()), 0, key.space, true};
     std::ranges::copy(key.bytes, entry->key());
-    entries_.insert(Place{key.hash, entry});
+    entries_.insert(Handle{key.hash, entry});
     bytes_ += kOverheadBytes + capacity;
     return entry;
   }
@@ -143,9 +143,9 @@ class RecordCache::Shard {
   void Evict() {
     const uint64_t kept_bytes = bytes_max_ / 8 * 7;
     while (bytes_ > kept_bytes) {
-      absl::erase_if(entries_, [&](const Place& place) {
-        if (std::exchange(place.entry->is_used, false) || bytes_ <= kept_bytes) return false;
-        Free(place.entry);
+      absl::erase_if(entries_, [&](const Handle& handle) {
+        if (std::exchange(handle.entry->is_used, false) || bytes_ <= kept_bytes) return false;
+        Free(handle.entry);
         return true;
       });
     }
@@ -153,7 +153,7 @@ class RecordCache::Shard {
 
   const uint64_t bytes_max_;
   absl::Mutex mutex_;
-  absl::flat_hash_set<Place, Hash, Equal> entries_;
+  absl::flat_hash_set<Handle, Hash, Equal> entries_;
   uint64_t bytes_ = 0;
   uint64_t hits_ = 0;
   uint64_t misses_ = 0;
@@ -176,9 +176,9 @@ std::atomic<uint64_t>& RecordCache::StripeOf(const Key& key) const {
   return stripes_[(key.hash >> 48) % kStripes];
 }
 
-// The processor fetches the places of all keys at the same time, and then their entries.
+// The processor fetches the handles of all keys at the same time, and then their entries.
 void RecordCache::Prefetch(Space space, absl::Span<const absl::string_view> names) const {
-  for (const auto step : {&Shard::PrefetchPlace, &Shard::PrefetchEntry}) {
+  for (const auto step : {&Shard::PrefetchHandle, &Shard::PrefetchEntry}) {
     for (const absl::string_view name : names) {
       const Key key(space, name, seed_);
       Shard& shard = ShardOf(key);

@@ -149,8 +149,8 @@ class RedisSessions {
     // until its next group.
     RunGroup();
     FUZZ_CHECK(statistics.buffer_bytes == 0, "the buffers of an ended session still count");
-    for (const redis::Place place : {redis::Place::kPool, redis::Place::kDriver})
-      FUZZ_CHECK(node_.hub()->executor.finished_bytes(place) == 0,
+    for (const redis::Runner runner : {redis::Runner::kPool, redis::Runner::kDriver})
+      FUZZ_CHECK(node_.hub()->executor.finished_bytes(runner) == 0,
                  "the memory of an ended batch still counts");
     const redis::Subscriptions& subscriptions = node_.hub()->environment.subscriptions;
     FUZZ_CHECK(!subscriptions.HasSubscribers() && subscriptions.pattern_bytes() == 0,

@@ -61,12 +61,12 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
   arena->network_ = std::move(network);
   arena->has_witness_ = options.has_witness;
   for (int i = 0; i < options.nodes; ++i) {
-    Place place = arena->network_->PlaceOf(i);
+    Location location = arena->network_->LocationOf(i);
     testing::NodeOptions node;
     node.id = std::string(1, static_cast<char>('A' + i));
-    node.host = place.control_host;
-    node.port = place.port;
-    node.launcher = place.launcher;
+    node.host = location.control_host;
+    node.port = location.port;
+    node.launcher = location.launcher;
     node.tombstone_retention = tombstone_retention;
     // A small memtable causes flushes and compactions during the run.
     node.flags = {"--durability", options.durability, "--memtable-bytes", "2097152"};
@@ -79,18 +79,19 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
       node.flags.insert(node.flags.end(), {"--disk-reserve-bytes", absl::StrCat(kReserveBytes)});
     }
     if (options.has_witness && i == options.nodes - 1) {
-      place.peers.clear();
+      location.peers.clear();
       // Without peers, a node listens only on loopback.
-      if (!place.launcher.empty()) node.flags.insert(node.flags.end(), {"--listen", "0.0.0.0", "--insecure"});
+      if (!location.launcher.empty())
+        node.flags.insert(node.flags.end(), {"--listen", "0.0.0.0", "--insecure"});
     } else if (options.has_witness) {
-      node.flags.insert(node.flags.end(), {"--redis-witness", place.peers.back()});
-      place.peers.pop_back();
+      node.flags.insert(node.flags.end(), {"--redis-witness", location.peers.back()});
+      location.peers.pop_back();
     }
     arena->version_vectors_.emplace_back();
     arena->version_vectors_.back().client =
         std::make_unique<testing::KvClient>(absl::StrCat(node.host, ":", node.port), kStatusTimeout);
     arena->nodes_.push_back(std::make_unique<testing::Node>(std::move(node)));
-    arena->nodes_.back()->set_peers(place.peers);
+    arena->nodes_.back()->set_peers(location.peers);
   }
   return arena;
 }
@@ -109,7 +110,8 @@ absl::Status Arena::Start() {
 
 std::vector<Target> Arena::targets() const {
   std::vector<Target> targets;
-  for (int i = 0; i < size(); ++i) targets.push_back({nodes_[i]->id(), network_->PlaceOf(i).client_address});
+  for (int i = 0; i < size(); ++i)
+    targets.push_back({nodes_[i]->id(), network_->LocationOf(i).client_address});
   return targets;
 }
 

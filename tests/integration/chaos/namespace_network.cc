@@ -86,17 +86,17 @@ class NamespaceNetwork final : public Network {
   std::string name() const override { return "netns"; }
   std::string slowness() const override { return absl::StrCat("packets above ", kSlowRate, " are dropped"); }
 
-  Place PlaceOf(int node) const override {
-    Place place;
-    place.control_host = ControlHost(node);
-    place.port = kPort;
-    place.client_address = absl::StrCat(NodeHost(node), ":", kPort);
+  Location LocationOf(int node) const override {
+    Location location;
+    location.control_host = ControlHost(node);
+    location.port = kPort;
+    location.client_address = absl::StrCat(NodeHost(node), ":", kPort);
     for (int other = 0; other < static_cast<int>(holders_.size()); ++other) {
-      if (other != node) place.peers.push_back(absl::StrCat("http://", NodeHost(other), ":", kPort));
+      if (other != node) location.peers.push_back(absl::StrCat("http://", NodeHost(other), ":", kPort));
     }
-    place.launcher = {FindTool("nsenter"), absl::StrCat("--net=/proc/", holders_[node]->pid(), "/ns/net"),
-                      "--"};
-    return place;
+    location.launcher = {FindTool("nsenter"), absl::StrCat("--net=/proc/", holders_[node]->pid(), "/ns/net"),
+                         "--"};
+    return location;
   }
 
   absl::Status Apply(const std::vector<LinkFault>& faults) override {

@@ -32,7 +32,7 @@ struct LinkFault {
 };
 
 // How to start and reach a node.
-struct Place {
+struct Location {
   std::string control_host;  // For the run itself; not subject to faults.
   int port = 0;
   std::string client_address;         // host:port, for clients.
@@ -47,7 +47,7 @@ class Network {
   virtual std::string name() const = 0;
   // Describes the effect of LinkFault::Kind::kSlow, for the log.
   virtual std::string slowness() const = 0;
-  virtual Place PlaceOf(int node) const = 0;
+  virtual Location LocationOf(int node) const = 0;
   // Replaces all current faults.
   virtual absl::Status Apply(const std::vector<LinkFault>& faults) = 0;
 };

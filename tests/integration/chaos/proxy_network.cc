@@ -36,16 +36,16 @@ class ProxyNetwork final : public Network {
     return absl::StrCat("each byte is delayed by ", absl::FormatDuration(kSlowDelay));
   }
 
-  Place PlaceOf(int node) const override {
-    Place place;
-    place.control_host = "127.0.0.1";
-    place.port = ports_[node];
-    place.client_address = absl::StrCat("127.0.0.1:", links_.at({kClients, node})->port());
+  Location LocationOf(int node) const override {
+    Location location;
+    location.control_host = "127.0.0.1";
+    location.port = ports_[node];
+    location.client_address = absl::StrCat("127.0.0.1:", links_.at({kClients, node})->port());
     for (int other = 0; other < static_cast<int>(ports_.size()); ++other) {
       if (other == node) continue;
-      place.peers.push_back(absl::StrCat("http://127.0.0.1:", links_.at({node, other})->port()));
+      location.peers.push_back(absl::StrCat("http://127.0.0.1:", links_.at({node, other})->port()));
     }
-    return place;
+    return location;
   }
 
   absl::Status Apply(const std::vector<LinkFault>& faults) override {

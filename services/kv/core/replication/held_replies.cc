@@ -44,7 +44,7 @@ void HeldReplies::Add(const Proposal& proposal, WriteResult result) {
   replies_.push_back({proposal.id, std::move(result), proposal.replicas, proposal.replicas_until_ms});
 }
 
-void HeldReplies::Release(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies) {
+void HeldReplies::TakeDue(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies) {
   size_t kept = 0;
   for (HeldReply& held : replies_) {
     held.result.replicas = count_holders(held.result.version);

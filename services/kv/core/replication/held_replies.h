@@ -33,11 +33,11 @@ class HeldReplies {
   absl::Status Check(const Proposal& proposal, size_t members) const;
   // REQUIRES: Check has accepted the proposal, which asks for several replicas.
   void Add(const Proposal& proposal, WriteResult result);
-  // Makes the next Release answer all waiting writes, with the replicas known so far.
+  // Makes the next TakeDue answer all waiting writes, with the replicas known so far.
   void EndWaits() { is_ending_ = true; }
   // Appends the replies whose writes have enough replicas, and DEADLINE_EXCEEDED (REPLICAS_PENDING) for those
   // whose time is up.
-  void Release(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies);
+  void TakeDue(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies);
 
   const std::vector<HeldReply>& replies() const { return replies_; }
 

@@ -16,10 +16,10 @@ Proposal ProposalFor(size_t replicas, uint64_t until_ms = 1000) {
   return proposal;
 }
 
-// Releases replies as if this many members had the write.
-std::vector<Reply> Release(HeldReplies* held, uint64_t now_ms, size_t holders) {
+// Takes the due replies as if this many members had the write.
+std::vector<Reply> TakeDue(HeldReplies* held, uint64_t now_ms, size_t holders) {
   std::vector<Reply> replies;
-  held->Release(
+  held->TakeDue(
       now_ms, [holders](const Timestamp&) { return holders; }, &replies);
   return replies;
 }
@@ -27,8 +27,8 @@ std::vector<Reply> Release(HeldReplies* held, uint64_t now_ms, size_t holders) {
 TEST(HeldReplies, AReplyWaitsForEnoughReplicas) {
   HeldReplies held(10);
   held.Add(ProposalFor(2), WriteResult());
-  EXPECT_TRUE(Release(&held, 10, 1).empty());
-  const std::vector<Reply> replies = Release(&held, 11, 2);
+  EXPECT_TRUE(TakeDue(&held, 10, 1).empty());
+  const std::vector<Reply> replies = TakeDue(&held, 11, 2);
   ASSERT_EQ(replies.size(), 1u);
   EXPECT_EQ(replies[0].id, 7u);
   ASSERT_TRUE(replies[0].result.ok());
@@ -39,8 +39,8 @@ TEST(HeldReplies, AReplyWaitsForEnoughReplicas) {
 TEST(HeldReplies, ReturnsReplicasPendingAtTheDeadline) {
   HeldReplies held(10);
   held.Add(ProposalFor(3, 50), WriteResult());
-  EXPECT_TRUE(Release(&held, 49, 2).empty());
-  const std::vector<Reply> replies = Release(&held, 50, 2);
+  EXPECT_TRUE(TakeDue(&held, 49, 2).empty());
+  const std::vector<Reply> replies = TakeDue(&held, 50, 2);
   ASSERT_EQ(replies.size(), 1u);
   EXPECT_EQ(ErrorReason(replies[0].result.status()), "REPLICAS_PENDING");
 }
@@ -49,7 +49,7 @@ TEST(HeldReplies, AShutdownEndsAllWaits) {
   HeldReplies held(10);
   held.Add(ProposalFor(3), WriteResult());
   held.EndWaits();
-  EXPECT_EQ(Release(&held, 0, 1).size(), 1u);
+  EXPECT_EQ(TakeDue(&held, 0, 1).size(), 1u);
 }
 
 TEST(HeldReplies, RejectsMoreReplicasThanMembersAndTooManyWaits) {

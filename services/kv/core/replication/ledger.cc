@@ -21,7 +21,8 @@ constexpr uint64_t kDroppedMax = uint64_t{1} << 50;
 constexpr size_t kDeletedMax = 200;
 // If the ledger exceeds its bounds for this long, every node enforces them.
 constexpr uint64_t kOthersBoundAfterMs = 5000;
-// A place has this much of the client's key, so that a request for a prefix reads few other entries.
+// A *place* is a key or one of its elements. Its name in the index has this much of the key, so that a
+// request for a prefix reads few other entries.
 constexpr size_t kPlaceKeyBytesMax = 64;
 
 std::string PlaceOf(absl::string_view key, const std::optional<std::string>& field = {}) {

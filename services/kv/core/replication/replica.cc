@@ -728,7 +728,7 @@ Output Replica::TakeOutput() {
   ProcessChangedRecords();
   if (!node_.IsClockReleased()) WriteRecords();
   sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty() || data_.HasUnconfirmed());
-  held_replies_.Release(
+  held_replies_.TakeDue(
       group_.now_ms, [this](const Timestamp& version) { return members_.CountHolders(version); },
       &group_.output.replies);
   CompleteAnswers();

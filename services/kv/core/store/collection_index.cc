@@ -14,7 +14,7 @@
 namespace lamppost::kv {
 namespace {
 
-// A change at a random place rewrites a whole page. The changes of a list or stream share the pages at its
+// A change at a random position rewrites a whole page. The changes of a list or stream share the pages at its
 // ends.
 constexpr size_t kIndexPageBytes = 768;
 constexpr size_t kQueuePageBytes = 2048;
@@ -62,46 +62,46 @@ bool ParseIndexValue(absl::string_view value, IndexEntry* entry) {
 }
 
 // The generation has its length in front, so that it is short and sorts as a number.
-std::string PlaceOf(uint64_t generation, Order order, absl::string_view order_key = "") {
-  std::string place(1, static_cast<char>(order));
-  for (; generation != 0; generation >>= 8) place.insert(place.begin(), static_cast<char>(generation));
-  place.insert(place.begin(), static_cast<char>(place.size() - 1));
-  place.append(order_key.data(), order_key.size());
-  return place;
+std::string TreeKeyOf(uint64_t generation, Order order, absl::string_view order_key = "") {
+  std::string tree_key(1, static_cast<char>(order));
+  for (; generation != 0; generation >>= 8) tree_key.insert(tree_key.begin(), static_cast<char>(generation));
+  tree_key.insert(tree_key.begin(), static_cast<char>(tree_key.size() - 1));
+  tree_key.append(order_key.data(), order_key.size());
+  return tree_key;
 }
 
-std::string NaturalPlace(uint64_t generation, Value::Kind kind, absl::string_view name) {
-  std::string place = PlaceOf(generation, Order::kNatural);
-  if (!IsOrderedByName(kind)) PutBigEndian64(PositionOf(name), &place);
-  place.append(name.data(), name.size());
-  return place;
+std::string NaturalTreeKey(uint64_t generation, Value::Kind kind, absl::string_view name) {
+  std::string tree_key = TreeKeyOf(generation, Order::kNatural);
+  if (!IsOrderedByName(kind)) PutBigEndian64(PositionOf(name), &tree_key);
+  tree_key.append(name.data(), name.size());
+  return tree_key;
 }
 
 // value: that of the member in the natural order.
-std::string ScorePlace(uint64_t generation, absl::string_view member, absl::string_view value) {
+std::string ScoreTreeKey(uint64_t generation, absl::string_view member, absl::string_view value) {
   IndexEntry entry;
   ParseIndexValue(value, &entry);
-  std::string place = PlaceOf(generation, Order::kByScore, ScoreKey(ScoreOf(entry.bytes.value_or(""))));
-  place.append(member.data(), member.size());
-  return place;
+  std::string tree_key = TreeKeyOf(generation, Order::kByScore, ScoreKey(ScoreOf(entry.bytes.value_or(""))));
+  tree_key.append(member.data(), member.size());
+  return tree_key;
 }
 
-// Visits the entries in a range of places.
-absl::Status WalkPlaces(const PageTree& tree, Value::Kind kind, const KeyRange& places, Direction direction,
-                        uint64_t skips,
-                        absl::FunctionRef<bool(absl::string_view place, Order, const IndexEntry&)> visit) {
+// Visits the entries in a range of tree keys.
+absl::Status WalkTreeKeys(
+    const PageTree& tree, Value::Kind kind, const KeyRange& tree_keys, Direction direction, uint64_t skips,
+    absl::FunctionRef<bool(absl::string_view tree_key, Order, const IndexEntry&)> visit) {
   bool is_valid = true;
   absl::Status status =
-      tree.Walk(places, direction, skips, [&](absl::string_view place, absl::string_view value) {
-        Decoder key(place);
+      tree.Walk(tree_keys, direction, skips, [&](absl::string_view tree_key, absl::string_view value) {
+        Decoder key(tree_key);
         key.Take(key.Byte());
         const auto order = static_cast<Order>(key.Byte());
         const uint64_t number = IsOrderedByName(kind) ? 0 : key.BigEndian64();
         IndexEntry entry{key.rest()};
         if (order == Order::kByScore) entry.score = ScoreOfBits(number);
-        is_valid =
-            key.ok() && place >= places.start && (order == Order::kByScore || ParseIndexValue(value, &entry));
-        return is_valid && visit(place, order, entry);
+        is_valid = key.ok() && tree_key >= tree_keys.start &&
+                   (order == Order::kByScore || ParseIndexValue(value, &entry));
+        return is_valid && visit(tree_key, order, entry);
       });
   return is_valid ? status : DamagedRecord("index");
 }
@@ -148,7 +148,7 @@ CollectionIndex::CollectionIndex(const PageTree::Options& options, absl::string_
 absl::StatusOr<std::optional<IndexEntry>> CollectionIndex::Find(absl::string_view name,
                                                                 std::string* buffer) const {
   if (size_ == 0) return std::nullopt;
-  absl::StatusOr<std::optional<std::string>> value = tree_.Find(NaturalPlace(generation_, kind_, name));
+  absl::StatusOr<std::optional<std::string>> value = tree_.Find(NaturalTreeKey(generation_, kind_, name));
   if (!value.ok()) return value.status();
   if (!*value) return std::nullopt;
   *buffer = **std::move(value);
@@ -161,10 +161,10 @@ absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction
                                    absl::FunctionRef<bool(const IndexEntry&)> visit) const {
   LAMPPOST_CHECK(skips == 0 || order == RankedOrderOf(kind_), "a walk skips only in the ranked order");
   if (skips >= size_) return absl::OkStatus();
-  KeyRange places{PlaceOf(generation_, order, range.start), PlaceOf(generation_, order, range.end)};
-  if (range.end.empty()) ++places.end.back();
-  return WalkPlaces(tree_, kind_, places, direction, skips,
-                    [&](absl::string_view, Order, const IndexEntry& entry) { return visit(entry); });
+  KeyRange tree_keys{TreeKeyOf(generation_, order, range.start), TreeKeyOf(generation_, order, range.end)};
+  if (range.end.empty()) ++tree_keys.end.back();
+  return WalkTreeKeys(tree_, kind_, tree_keys, direction, skips,
+                      [&](absl::string_view, Order, const IndexEntry& entry) { return visit(entry); });
 }
 
 // The ranked order of the present generation is the end of the tree, so no stale entry counts.
@@ -172,9 +172,9 @@ absl::StatusOr<uint64_t> CollectionIndex::Count(const KeyRange& range) const {
   const std::optional<Order> order = RankedOrderOf(kind_);
   LAMPPOST_CHECK(order.has_value(), "only a ranked order has counts");
   const absl::StatusOr<uint64_t> from_start =
-      range.start.empty() ? size_ : tree_.CountFrom(PlaceOf(generation_, *order, range.start));
+      range.start.empty() ? size_ : tree_.CountFrom(TreeKeyOf(generation_, *order, range.start));
   if (!from_start.ok() || range.end.empty()) return from_start;
-  const absl::StatusOr<uint64_t> from_end = tree_.CountFrom(PlaceOf(generation_, *order, range.end));
+  const absl::StatusOr<uint64_t> from_end = tree_.CountFrom(TreeKeyOf(generation_, *order, range.end));
   if (!from_end.ok()) return from_end;
   return *from_start - std::min(*from_start, *from_end);
 }
@@ -183,26 +183,27 @@ absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry) {
   using Weight = PageTree::Weight;
   const std::string value = ValueOf(entry);
   const absl::StatusOr<std::optional<std::string>> old =
-      tree_.Put(NaturalPlace(generation_, kind_, entry.name), value,
+      tree_.Put(NaturalTreeKey(generation_, kind_, entry.name), value,
                 IsOrderedByName(kind_) ? Weight::kCounted : Weight::kUncounted);
   if (!old.ok()) return old.status();
   const bool existed = old->has_value();
   if (!existed) ++size_;
   if (kind_ != Value::Kind::kSortedSet) return existed;
-  const std::string place = ScorePlace(generation_, entry.name, value);
-  const std::string old_place = existed ? ScorePlace(generation_, entry.name, **old) : "";
-  if (place == old_place) return true;
-  absl::Status status = existed ? tree_.Remove(old_place).status() : absl::OkStatus();
-  if (status.ok()) status = tree_.Put(place, "", Weight::kCounted).status();
+  const std::string tree_key = ScoreTreeKey(generation_, entry.name, value);
+  const std::string old_tree_key = existed ? ScoreTreeKey(generation_, entry.name, **old) : "";
+  if (tree_key == old_tree_key) return true;
+  absl::Status status = existed ? tree_.Remove(old_tree_key).status() : absl::OkStatus();
+  if (status.ok()) status = tree_.Put(tree_key, "", Weight::kCounted).status();
   if (!status.ok()) return status;
   return existed;
 }
 
 absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
   if (size_ == 0) return false;
-  absl::StatusOr<std::optional<std::string>> old = tree_.Remove(NaturalPlace(generation_, kind_, name));
+  absl::StatusOr<std::optional<std::string>> old = tree_.Remove(NaturalTreeKey(generation_, kind_, name));
   if (old.ok() && !*old) return false;
-  if (old.ok() && kind_ == Value::Kind::kSortedSet) old = tree_.Remove(ScorePlace(generation_, name, **old));
+  if (old.ok() && kind_ == Value::Kind::kSortedSet)
+    old = tree_.Remove(ScoreTreeKey(generation_, name, **old));
   if (!old.ok()) return old.status();
   --size_;
   return true;
@@ -210,16 +211,16 @@ absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
 
 std::string CollectionIndex::StartGeneration() {
   size_ = 0;
-  return PlaceOf(std::exchange(generation_, generation_ + 2), Order::kNatural);
+  return TreeKeyOf(std::exchange(generation_, generation_ + 2), Order::kNatural);
 }
 
 // Uses the odd generation below the present one.
 absl::StatusOr<std::string> CollectionIndex::AddStale(absl::string_view name, uint64_t counter) {
-  std::string place = NaturalPlace(generation_ - 1, kind_, name);
+  std::string tree_key = NaturalTreeKey(generation_ - 1, kind_, name);
   const absl::Status status =
-      tree_.Put(place, ValueOf({name, counter}), PageTree::Weight::kUncounted).status();
+      tree_.Put(tree_key, ValueOf({name, counter}), PageTree::Weight::kUncounted).status();
   if (!status.ok()) return status;
-  return place;
+  return tree_key;
 }
 
 absl::StatusOr<std::vector<CollectionIndex::StaleEntry>> CollectionIndex::ReadStale(absl::string_view from,
@@ -227,14 +228,14 @@ absl::StatusOr<std::vector<CollectionIndex::StaleEntry>> CollectionIndex::ReadSt
   constexpr size_t kBytesMax = size_t{1} << 20;
   std::vector<StaleEntry> stale;
   size_t bytes = 0;
-  const auto visit = [&](absl::string_view place, Order order, const IndexEntry& entry) {
-    stale.push_back({std::string(place), std::nullopt, entry.counter});
+  const auto visit = [&](absl::string_view tree_key, Order order, const IndexEntry& entry) {
+    stale.push_back({std::string(tree_key), std::nullopt, entry.counter});
     if (order == Order::kNatural) stale.back().name.emplace(entry.name);
-    bytes += place.size();
+    bytes += tree_key.size();
     return stale.size() < count_max && bytes < kBytesMax;
   };
-  const KeyRange places{std::string(from), PlaceOf(generation_, Order::kNatural)};
-  const absl::Status status = WalkPlaces(tree_, kind_, places, Direction::kForward, /*skips=*/0, visit);
+  const KeyRange tree_keys{std::string(from), TreeKeyOf(generation_, Order::kNatural)};
+  const absl::Status status = WalkTreeKeys(tree_, kind_, tree_keys, Direction::kForward, /*skips=*/0, visit);
   if (!status.ok()) return status;
   return stale;
 }

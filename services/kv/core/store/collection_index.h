@@ -92,20 +92,20 @@ class CollectionIndex {
   absl::StatusOr<bool> Put(const IndexEntry& entry);
   absl::StatusOr<bool> Remove(absl::string_view name);
 
-  // Makes all entries stale, and returns a place before them. A *place* is a key of the tree.
+  // Makes all entries stale, and returns a tree key before them.
   std::string StartGeneration();
-  // Adds a stale entry for an element that the index lacks. Returns the place of the entry.
+  // Adds a stale entry for an element that the index lacks. Returns the tree key of the entry.
   absl::StatusOr<std::string> AddStale(absl::string_view name, uint64_t counter);
 
   struct StaleEntry {
-    std::string place;
+    std::string tree_key;
     std::optional<std::string> name;  // Unset: the entry belongs to Order::kByScore.
     uint64_t counter = 0;
   };
-  // Returns up to count_max stale entries from a place on; fewer if their names are long, none only at the
+  // Returns up to count_max stale entries from a tree key on; fewer if their names are long, none only at the
   // end.
   absl::StatusOr<std::vector<StaleEntry>> ReadStale(absl::string_view from, size_t count_max) const;
-  absl::Status RemoveStale(absl::string_view place) { return tree_.Remove(place).status(); }
+  absl::Status RemoveStale(absl::string_view tree_key) { return tree_.Remove(tree_key).status(); }
 
  private:
   CollectionIndex(const CollectionIndex& base, PageTree fork)

@@ -83,11 +83,11 @@ absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_
     if (!stale.ok()) return stale.status();
     size_t cost = 1 + stale->size() / kSkippedForOne;
     size_t bytes = 0;
-    absl::string_view last_place;
-    for (const auto& [place, name, counter] : *stale) {
+    absl::string_view last_tree_key;
+    for (const auto& [tree_key, name, counter] : *stale) {
       if (bytes / kBytesForOne >= *budget) break;
-      last_place = place;
-      bytes += place.size();
+      last_tree_key = tree_key;
+      bytes += tree_key.size();
       if (!name || state->cutoff.EndsAllUpTo(counter)) continue;
       ++cost;
       const absl::StatusOr<const Version*> version = find(*name);
@@ -100,7 +100,7 @@ absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_
       if (!*existed) on_recounted(*name, **version);
     }
     state->is_recounting = !stale->empty();
-    state->cursor = stale->empty() ? "" : std::string(last_place) + '\0';
+    state->cursor = stale->empty() ? "" : std::string(last_tree_key) + '\0';
     *budget -= std::min(*budget, cost + bytes / kBytesForOne);
   }
   return absl::OkStatus();

@@ -40,7 +40,7 @@ struct CollectionState {
   VersionVector stale_writes;
   Hash128 indexed_hash;  // The sum of the indexed elements' parts of the content hash.
 
-  // Places, as in CollectionIndex.
+  // Tree keys, as in CollectionIndex.
   std::string stale_from;  // No stale entry is before it. Empty: there is none.
   std::string cursor;      // Where the present pass over the stale entries continues. Empty: no pass.
   // No pass can drop more before Horizon::stable has reached this counter.

@@ -30,8 +30,8 @@ std::vector<Timestamp> WritesOf(const Version& element) {
   return element.amendments.empty() ? std::vector{element.timestamp} : ElementStateOf(element).Writes();
 }
 
-void NoteStale(const std::string& place, CollectionState* state) {
-  if (state->stale_from.empty() || place < state->stale_from) state->stale_from = place;
+void NoteStale(const std::string& tree_key, CollectionState* state) {
+  if (state->stale_from.empty() || tree_key < state->stale_from) state->stale_from = tree_key;
   state->awaited_counter = 0;
 }
 
@@ -149,9 +149,9 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
 
 // Lets the sweep visit an element that has dead writes.
 void Collections::AddStale(Loaded* collection, absl::string_view name, const Version& version) {
-  const absl::StatusOr<std::string> place = collection->index.AddStale(name, version.timestamp.counter);
-  if (!place.ok()) return status_.Update(place.status());
-  NoteStale(*place, &collection->state);
+  const absl::StatusOr<std::string> tree_key = collection->index.AddStale(name, version.timestamp.counter);
+  if (!tree_key.ok()) return status_.Update(tree_key.status());
+  NoteStale(*tree_key, &collection->state);
   for (const Timestamp& write : WritesOf(version))
     collection->state.stale_writes.Raise(write.origin, write.counter);
   RepeatSweep();
@@ -325,7 +325,7 @@ void Collections::DropStale(Loaded* collection, uint64_t stable_counter, size_t*
       if (state.stale_from.empty()) state.stale_writes = {};
       return state.cursor.clear();
     }
-    for (const auto& [place, name, counter] : *stale) {
+    for (const auto& [tree_key, name, counter] : *stale) {
       constexpr uint64_t kBytesForAVisit = 4096;
       if (*budget == 0) break;
       const uint64_t read_bytes = table_->read_bytes();
@@ -333,11 +333,11 @@ void Collections::DropStale(Loaded* collection, uint64_t stable_counter, size_t*
           name ? DropIfDead(*collection, EncodeElementKey({collection->key, collection->kind, *name}),
                             stable_counter)
                : 0;
-      if (awaited == 0) status_.Update(collection->index.RemoveStale(place));
-      if (awaited == 0 && state.stale_from >= state.cursor) state.stale_from = place + '\0';
+      if (awaited == 0) status_.Update(collection->index.RemoveStale(tree_key));
+      if (awaited == 0 && state.stale_from >= state.cursor) state.stale_from = tree_key + '\0';
       if (awaited != UINT64_MAX) state.awaited_counter = std::max(state.awaited_counter, awaited);
-      state.cursor = place + '\0';
-      const uint64_t bytes = place.size() + table_->read_bytes() - read_bytes;
+      state.cursor = tree_key + '\0';
+      const uint64_t bytes = tree_key.size() + table_->read_bytes() - read_bytes;
       *budget -= std::min<uint64_t>(*budget, 1 + bytes / kBytesForAVisit);
     }
   }

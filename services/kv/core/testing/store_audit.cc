@@ -129,10 +129,10 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
   for (std::string from = state.stale_from; !from.empty();) {
     const std::vector<CollectionIndex::StaleEntry> entries = *index.ReadStale(from, SIZE_MAX);
     for (const CollectionIndex::StaleEntry& entry : entries) {
-      if (!rest.RemoveStale(entry.place).ok()) return "has a damaged index";
+      if (!rest.RemoveStale(entry.tree_key).ok()) return "has a damaged index";
       if (entry.name) stale.insert(*entry.name);
     }
-    from = entries.empty() ? "" : entries.back().place + '\0';
+    from = entries.empty() ? "" : entries.back().tree_key + '\0';
   }
   uint64_t size = 0;
   for (const auto& [name, version] : elements) {

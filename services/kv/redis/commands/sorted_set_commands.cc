@@ -162,7 +162,7 @@ struct MemberRange {
   int64_t limit = -1;
 };
 
-// The place between two keys at which a range begins or ends.
+// The gap between two keys at which a range begins or ends.
 struct Bound {
   std::string next_key;
   bool is_after_all = false;

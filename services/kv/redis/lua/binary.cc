@@ -76,8 +76,8 @@ class StructFormat {
     return false;
   }
 
-  // The place of an item's byte, counted from the least significant one.
-  size_t Place(size_t index) const { return is_big_endian_ ? size - 1 - index : index; }
+  // The significance of an item's byte. That of the lowest byte is 0.
+  size_t Significance(size_t index) const { return is_big_endian_ ? size - 1 - index : index; }
 
   char letter = 0;
   size_t size = 0;  // 0 for s and c0.
@@ -144,7 +144,8 @@ int PackStruct(lua_State* state) {
       ++argument;
     } else if (format.letter != 'x') {
       const uint64_t bits = BitsOfNumber(format.letter, luaL_checknumber(state, argument++));
-      for (size_t i = 0; i < format.size; ++i) put(format.Place(i) < 8 ? bits >> 8 * format.Place(i) : 0);
+      for (size_t i = 0; i < format.size; ++i)
+        put(format.Significance(i) < 8 ? bits >> 8 * format.Significance(i) : 0);
     }
     if (format.letter == 's' || format.letter == 'x') put(0);
   }
@@ -180,8 +181,8 @@ int UnpackStruct(lua_State* state) {
     } else if (format.letter != 'x') {
       uint64_t bits = 0;
       for (size_t i = 0; i < format.size; ++i) {
-        if (format.Place(i) < 8)
-          bits |= uint64_t{static_cast<uint8_t>(bytes[offset + i])} << 8 * format.Place(i);
+        if (format.Significance(i) < 8)
+          bits |= uint64_t{static_cast<uint8_t>(bytes[offset + i])} << 8 * format.Significance(i);
       }
       lua_pushnumber(state, NumberOfBits(format, bits));
     }

@@ -6,7 +6,7 @@
 // | kOpening   | the next hop has accepted a tunnel; back to kWaiting if that fails         |
 // | kAccepting | the member that has opened this connection as a tunnel has got the answer  |
 //
-// A client without a place stays in kGreeting, and gets an error.
+// A client without a seat stays in kGreeting, and gets an error.
 
 #include <poll.h>
 #include <sys/socket.h>
@@ -97,8 +97,8 @@ class Arrival final : public Channel {
     });
     if (IsReused()) return AwaitNextClient();
     if (tunnel_) return GreetMember();
-    TakePlace();
-    if (inbound_.place == nullptr) LimitGreeting();
+    TakeSeat();
+    if (inbound_.seat == nullptr) LimitGreeting();
     if (port_->tls() == nullptr) return EndGreeting();
     inbound_.stream->socket().async_receive(asio::buffer(&first_byte_, 1), asio::socket_base::message_peek,
                                             Then(&Arrival::GreetClient));
@@ -171,13 +171,13 @@ class Arrival final : public Channel {
       inbound_.peer = std::move(preamble->client);
       inbound_.certificates = std::move(preamble->certificates);
     }
-    TakePlace();
+    TakeSeat();
     EndGreeting();
   }
 
   void EndGreeting() {
     // The error for a member's client goes through the tunnel like any reply.
-    if (inbound_.place == nullptr) return AnswerMember(&Arrival::Refuse);
+    if (inbound_.seat == nullptr) return AnswerMember(&Arrival::Refuse);
     // Such a client need not send anything, or may begin with a command that blocks.
     if (!inbound_.certificates.empty() &&
         port_->hub()->options.gate->Identify({inbound_.certificates, std::nullopt}, inbound_.peer).ok())
@@ -185,7 +185,7 @@ class Arrival final : public Channel {
     Proceed();
   }
 
-  void Refuse() { inbound_.stream->Write(kNoPlaceError, Then(&Arrival::Linger)); }
+  void Refuse() { inbound_.stream->Write(kNoSeatError, Then(&Arrival::Linger)); }
 
   // Closing with unread requests would reset the connection, and the client might never read the error.
   void Linger() {
@@ -278,7 +278,7 @@ void StartMemberArrival(Port* port, Inbound inbound, Transport transport) {
 
 // Takes over only the fields that describe the member. A tunnel's name is the member's address.
 void StartIdleArrival(Port* port, Inbound former) {
-  former.place.reset();
+  former.seat.reset();
   const Transport transport = former.stream->is_encrypted() ? Transport::kTls : Transport::kPlainText;
   Inbound inbound = {
       .stream = std::move(former.stream), .name = former.name, .peer = former.name, .member = former.member};

@@ -166,20 +166,20 @@ class Connection final : public Channel, public Session::Transport {
       // A read begins with a system call, which can only succeed once the client has had time to react.
       return Wake();
     }
-    if (session_.output().IsHeld()) AwaitRelease();
+    if (session_.output().IsHeld()) AwaitClearance();
     if (!is_closed_ && !is_reading_ && session_.WantsInput()) Read();
   }
 
-  void AwaitRelease() {
+  void AwaitClearance() {
     if (port_->drops_held_output()) return Close();
     if (!std::exchange(awaits_commit_, true)) {
       port_->AwaitCommit([self = Share(this)] {
         self->awaits_commit_ = false;
         if (self->is_closed_ || !self->session_.output().IsHeld()) return;
-        self->session_.output().MayRelease() ? self->Pump() : self->AwaitRelease();
+        self->session_.output().MaySend() ? self->Pump() : self->AwaitClearance();
       });
     }
-    if (session_.output().MayRelease()) Wake();  // The commit may have come just before AwaitCommit.
+    if (session_.output().MaySend()) Wake();  // The commit may have come just before AwaitCommit.
   }
 
   void Read() {
@@ -217,7 +217,7 @@ class Connection final : public Channel, public Session::Transport {
   void WriteEnd() {
     stage_ = Stage::kWritingEnd;
     session_.Close();
-    OfferPlace();
+    OfferSeat();
     LimitLingering();
     OnSocketThread([this](auto done) { inbound_.stream->WriteEndMark(std::move(done)); },
                    &Connection::OnEndWritten);

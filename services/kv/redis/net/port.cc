@@ -58,12 +58,12 @@ bool Channel::IsCutOff() const {
   return !inbound_.member.empty() && std::ranges::count(port_->route().reached, inbound_.member) == 0;
 }
 
-void Channel::TakePlace() {
+void Channel::TakeSeat() {
   const std::set<Channel*>& idle = port_->idle_tunnels_;
-  while (!idle.empty() && port_->places_ + idle.size() >= port_->PlacesMax()) (*idle.begin())->Close();
-  if (port_->places_ >= port_->PlacesMax()) {
+  while (!idle.empty() && port_->seats_ + idle.size() >= port_->SeatsMax()) (*idle.begin())->Close();
+  if (port_->seats_ >= port_->SeatsMax()) {
     const std::string why =
-        absl::StrCat("max number of clients reached: the node allows ", port_->PlacesMax(),
+        absl::StrCat("max number of clients reached: the node allows ", port_->SeatsMax(),
                      "; use fewer, or raise --memory-bytes-max and the limit of open files");
     if (port_->strangers_.empty()) {
       ++port_->hub()->statistics.rejected;
@@ -72,21 +72,21 @@ void Channel::TakePlace() {
     }
     const std::shared_ptr<Channel> stranger = port_->strangers_.begin()->second->lock();
     stranger->CloseForLimit(why);
-    stranger->inbound_.place.reset();
+    stranger->inbound_.seat.reset();
   }
-  ++port_->places_;
-  inbound_.place.reset(new uint64_t(++port_->last_place_), [port = port_](const uint64_t* place) {
-    --port->places_;
-    port->strangers_.erase(*place);
-    delete place;
+  ++port_->seats_;
+  inbound_.seat.reset(new uint64_t(++port_->last_seat_), [port = port_](const uint64_t* seat) {
+    --port->seats_;
+    port->strangers_.erase(*seat);
+    delete seat;
   });
-  OfferPlace();
+  OfferSeat();
   port_->guard()->Exempt(inbound_.name);
   if (port_->hub()->options.gate == nullptr) Trust();
 }
 
-void Channel::OfferPlace() {
-  port_->strangers_[*inbound_.place] = inbound_.channel;
+void Channel::OfferSeat() {
+  port_->strangers_[*inbound_.seat] = inbound_.channel;
 }
 
 void Channel::BeginIdle() {
@@ -100,8 +100,8 @@ void Channel::EndIdle() {
 }
 
 void Channel::Trust() {
-  if (inbound_.place == nullptr || std::exchange(is_trusted_, true)) return;
-  port_->strangers_.erase(*inbound_.place);
+  if (inbound_.seat == nullptr || std::exchange(is_trusted_, true)) return;
+  port_->strangers_.erase(*inbound_.seat);
   port_->guard()->Trust([this] { return inbound_.name; });
 }
 
@@ -124,7 +124,7 @@ boost::asio::io_context* Port::NextSocketContext() {
 }
 
 // A client that waits for a primary may need a tunnel, too.
-size_t Port::PlacesMax() const {
+size_t Port::SeatsMax() const {
   const size_t descriptors_each = route_.kind == Route::Kind::kExecute ? 1 : 2;
   return std::min(hub_.options.clients_max, hub_.options.descriptors_max / descriptors_each);
 }

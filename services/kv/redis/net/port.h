@@ -11,8 +11,8 @@
 // A member's tunnel carries one client after the other, each with channels of its own. In between, the tunnel
 // is *idle*.
 //
-// Each client and each idle tunnel has one of a limited number of *places*. If none is free, a newcomer gets
-// the place of an idle tunnel, or else of the oldest client that has yet to authenticate. If there is no such
+// Each client and each idle tunnel has one of a limited number of *seats*. If none is free, a newcomer gets
+// the seat of an idle tunnel, or else of the oldest client that has yet to authenticate. If there is no such
 // client, the newcomer is refused.
 //
 // Belongs to the server's thread, except where noted. Include it only in source files.
@@ -56,7 +56,7 @@ inline constexpr size_t kReadBytesMax = size_t{64} << 10;
 inline constexpr std::chrono::seconds kLingerTime{30};
 
 // The words of Redis, which client libraries recognise.
-inline constexpr absl::string_view kNoPlaceError = "-ERR max number of clients reached\r\n";
+inline constexpr absl::string_view kNoSeatError = "-ERR max number of clients reached\r\n";
 
 // Whether a read has failed only because the other end has finished sending.
 inline bool IsEndOfInput(boost::system::error_code error) {
@@ -66,11 +66,11 @@ inline bool IsEndOfInput(boost::system::error_code error) {
 // An accepted connection.
 struct Inbound {
   std::unique_ptr<ClientStream> stream;
-  std::string name;                            // From ConnectionGuard::Add.
-  std::string peer;                            // The client's address as gRPC writes it.
-  std::string certificates = {};               // Of the client (PEM), not verified.
-  std::string member = {};                     // The node that has passed the connection on. Empty: none.
-  std::shared_ptr<const uint64_t> place = {};  // Its number. Frees the place when it is destroyed.
+  std::string name;                           // From ConnectionGuard::Add.
+  std::string peer;                           // The client's address as gRPC writes it.
+  std::string certificates = {};              // Of the client (PEM), not verified.
+  std::string member = {};                    // The node that has passed the connection on. Empty: none.
+  std::shared_ptr<const uint64_t> seat = {};  // Its number. Frees the seat when it is destroyed.
   // Leads the guard to the present channel.
   std::shared_ptr<std::weak_ptr<Channel>> channel = std::make_shared<std::weak_ptr<Channel>>();
 };
@@ -103,12 +103,12 @@ class Channel : public std::enable_shared_from_this<Channel> {
   }
   // Whether the connection comes from a member that this node does not reach.
   bool IsCutOff() const;
-  // Sets inbound_.place, unless the client has to be refused. Call it at most once for a client.
-  void TakePlace();
-  // Reports that the client has authenticated, so that it keeps its place. Idempotent.
+  // Sets inbound_.seat, unless the client has to be refused. Call it at most once for a client.
+  void TakeSeat();
+  // Reports that the client has authenticated, so that it keeps its seat. Idempotent.
   void Trust();
-  // Lets a newcomer take the place, as from a client that has not authenticated. REQUIRES: there is one.
-  void OfferPlace();
+  // Lets a newcomer take the seat, as from a client that has not authenticated. REQUIRES: there is one.
+  void OfferSeat();
   // Between these calls, the channel counts as an idle tunnel. Close must call EndIdle, which is idempotent.
   void BeginIdle();
   void EndIdle();
@@ -176,7 +176,7 @@ class Port {
     }};
   };
 
-  size_t PlacesMax() const;
+  size_t SeatsMax() const;
   void CountChannels() { channel_count_ = channels_.size() - idle_tunnels_.size(); }
   void Refresh();
   void FollowRoute();
@@ -195,9 +195,9 @@ class Port {
   std::set<Channel*> idle_tunnels_;  // A part of channels_.
   std::atomic<size_t> channel_count_{0};
   size_t sessions_ = 0;
-  size_t places_ = 0;  // Those of clients.
-  uint64_t last_place_ = 0;
-  // Inbound::channel of the clients that have offered their place, by its number.
+  size_t seats_ = 0;  // Those of clients.
+  uint64_t last_seat_ = 0;
+  // Inbound::channel of the clients that have offered their seat, by its number.
   std::map<uint64_t, std::shared_ptr<std::weak_ptr<Channel>>> strangers_;
 
   Route route_;

@@ -146,7 +146,7 @@ class Tunnel final : public Channel {
     }
     LeaveIfOver();
     if (is_closed_ || direction == &requests_) return;
-    OfferPlace();
+    OfferSeat();
     // As at the primary, a client that is still sending gets the time to read its last error.
     linger_timer_.expires_after(kLingerTime);
     linger_timer_.async_wait([self = Share(this)](error_code) { self->Close(); });

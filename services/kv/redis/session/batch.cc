@@ -116,14 +116,14 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   };
   if (absl::Status status = check_wanted(); !status.ok()) return status;
   batch_->outcome_.is_outdated |= executor->IsOutdated(batch_->validity_);
-  const Place place = batch_->place();
+  const Runner runner = batch_->runner();
   batch_->is_paused_ |= batch_->outcome_.is_outdated || batch_->memory_bytes_ >= kBatchMemoryBytesMax ||
-                        batch_->duration_ns_ >= 1'000'000 * kQuickWriteMs || executor->IsSaturated(place);
+                        batch_->duration_ns_ >= 1'000'000 * kQuickWriteMs || executor->IsSaturated(runner);
   if (batch_->is_paused_) return std::vector<Operation>();
   const size_t earlier_bytes = reply.size();
   const std::string continue_at = job.continue_at;
   std::optional<Executor::Result> operations =
-      executor->Run(place, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_, check_wanted);
+      executor->Run(runner, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_, check_wanted);
   batch_->duration_ns_ += std::exchange(job.context.duration_ns, 0);
   if (!operations) {
     is_long = batch_->is_paused_ = true;
@@ -135,7 +135,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   }
   const size_t memory_bytes = reply.size() - earlier_bytes + transaction->memory_bytes();
   batch_->memory_bytes_ += memory_bytes;
-  executor->finished_bytes(place) += memory_bytes;
+  executor->finished_bytes(runner) += memory_bytes;
   is_finished = job.continue_at.empty() && job.pause == nullptr;
   job.context.errors = writer_.errors();
   batch_->is_paused_ = !is_finished;
@@ -164,7 +164,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 
 void Batch::Finish() {
   if (writes_) rank_ = TimeShare::RankAfter(std::chrono::nanoseconds(duration_ns_));
-  executor_->finished_bytes(place()) -= std::exchange(memory_bytes_, 0);
+  executor_->finished_bytes(runner()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
 }
 

@@ -103,7 +103,7 @@ class Batch {
     RequestMeter::Clock::time_point began;
   };
 
-  Place place() const { return writes_ ? Place::kDriver : Place::kPool; }
+  Runner runner() const { return writes_ ? Runner::kDriver : Runner::kPool; }
   void Finish();
   // CANCELLED after Cancel or EndLongReads. began: when the job began to wait or to run.
   absl::Status CheckWanted(RequestMeter::Clock::time_point began) const;

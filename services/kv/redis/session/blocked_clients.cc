@@ -3,8 +3,8 @@
 namespace lamppost::kv::redis {
 namespace {
 
-// The memory of a place in a line, besides the copies of the key.
-constexpr size_t kBytesForAPlace = 256;
+// The memory of one entry in the line of a key, besides the copies of the key.
+constexpr size_t kBytesForAKey = 256;
 
 }  // namespace
 
@@ -13,9 +13,9 @@ BlockedCommand::BlockedCommand(Executor* executor, uint64_t client, Validity val
       validity_(validity),
       version_(version),
       command_(*job.invocations[0].command),
-      bytes_(3 * job.bytes + kBytesForAPlace * job.invocations[0].request.size()),
+      bytes_(3 * job.bytes + kBytesForAKey * job.invocations[0].request.size()),
       job_(std::move(job)),
-      finished_bytes_(&executor->finished_bytes(Place::kDriver)) {}
+      finished_bytes_(&executor->finished_bytes(Runner::kDriver)) {}
 
 // One run of a command. Done destroys it.
 class BlockedClients::Attempt final : public WriteWaiter {
@@ -101,7 +101,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     return line != lines_.end() && line->second.next.has_value();
   };
   if (!block.is_retry || !command->is_given_up_) {
-    operations = *executor_->Run(Place::kDriver, /*may_start_over=*/false, &command->job_, transaction,
+    operations = *executor_->Run(Runner::kDriver, /*may_start_over=*/false, &command->job_, transaction,
                                  executor_->NewTurn(), &reply);
     transaction->RecordKeysIn(nullptr);
     command->job_.context.keys.RemoveRepetitions();
@@ -177,7 +177,7 @@ void BlockedClients::OnKeyChanges(absl::Span<const KeyChange> changes) {
 // memory.
 void BlockedClients::RetryNext() {
   while (!is_retrying_ && !grown_.empty()) {
-    if (executor_->IsSaturated(Place::kDriver) || !backpressure_.HasRoom(may_write_)) return;
+    if (executor_->IsSaturated(Runner::kDriver) || !backpressure_.HasRoom(may_write_)) return;
     const auto found = lines_.find(grown_.front());
     if (found != lines_.end() && found->second.next) {
       Line& line = found->second;

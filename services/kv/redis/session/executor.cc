@@ -21,9 +21,9 @@ constexpr uint64_t kGroupDelayMs = 1;
 // short to need.
 class Executor::Timekeeper {
  public:
-  Timekeeper(const Executor* executor, Place place, bool may_start_over, const Job* job)
+  Timekeeper(const Executor* executor, Runner runner, bool may_start_over, const Job* job)
       : executor_(*executor),
-        place_(place),
+        runner_(runner),
         may_start_over_(may_start_over),
         job_(*job),
         earlier_ms_(job->pause == nullptr ? 0 : job->pause->spent_ns / 1'000'000),
@@ -43,8 +43,8 @@ class Executor::Timekeeper {
                        " ms and has no effect; raise --redis-command-timeout, or split the command"));
     }
     if (executor_.is_stopping_ && MayInterrupt()) return Interrupted("the node is stopping");
-    return place_ == Place::kDriver ? CheckAtDriver(spent_ms, memory_bytes)
-                                    : StartOverIf(spent_ms - earlier_ms_ >= kQuickReadMs);
+    return runner_ == Runner::kDriver ? CheckAtDriver(spent_ms, memory_bytes)
+                                      : StartOverIf(spent_ms - earlier_ms_ >= kQuickReadMs);
   }
 
  private:
@@ -90,7 +90,7 @@ class Executor::Timekeeper {
   double CpuMs() const { return 1000 * (ThreadCpuSeconds() - began_->cpu_seconds); }
 
   const Executor& executor_;
-  const Place place_;
+  const Runner runner_;
   const bool may_start_over_;
   const Job& job_;
   const uint64_t earlier_ms_;
@@ -100,18 +100,18 @@ class Executor::Timekeeper {
   bool starts_over_ = false;
 };
 
-std::optional<Executor::Result> Executor::Run(Place place, bool may_start_over, Job* job,
+std::optional<Executor::Result> Executor::Run(Runner runner, bool may_start_over, Job* job,
                                               Transaction* transaction, const Turn& turn, Reply* reply,
                                               absl::FunctionRef<absl::Status()> check) {
-  if (place != Place::kDriver) transaction->set_memory_bytes_max(options_.limits().read_bytes());
-  Timekeeper timekeeper(this, place, may_start_over, job);
+  if (runner != Runner::kDriver) transaction->set_memory_bytes_max(options_.limits().read_bytes());
+  Timekeeper timekeeper(this, runner, may_start_over, job);
   transaction->ObserveProgress([&] {
     const absl::Status status = check();
     return status.ok() ? timekeeper.Check(transaction->memory_bytes()) : status;
   });
   Result result = job->Run(transaction, turn, reply);
   transaction->ObserveProgress(nullptr);
-  if (place == Place::kDriver) options_.driver->EndCommand();
+  if (runner == Runner::kDriver) options_.driver->EndCommand();
   if (timekeeper.starts_over()) return std::nullopt;
   return result;
 }
@@ -124,7 +124,7 @@ std::optional<absl::Status> Executor::TryRead(Job* job, TimeSlice* slice, Reply*
   Transaction transaction(uses_keys ? snapshot->store.get() : options_.store, /*table=*/nullptr,
                           snapshot ? snapshot->unix_ms : clock.UnixMs());
   const std::optional<Result> result =
-      Run(Place::kAtOnce, /*may_start_over=*/true, job, &transaction, NewTurn(), reply);
+      Run(Runner::kAtOnce, /*may_start_over=*/true, job, &transaction, NewTurn(), reply);
   slice->work_ns += job->context.duration_ns;
   const std::chrono::nanoseconds duration(std::exchange(job->context.duration_ns, 0));
   if (std::exchange(needs_disk_, false) || !result) return std::nullopt;

@@ -1,6 +1,6 @@
-// The three places where a job can run:
+// Each job has one of three *runners*:
 //
-// | place         | for                                                    | function    |
+// | runner        | for                                                    | function    |
 // | at once       | reads of committed data that is in memory              | TryRead     |
 // | the read pool | all other reads of committed data, and scans           | RunInPool   |
 // | the driver    | writes, scripts, WATCH, and reads behind any of these  | Propose     |
@@ -42,7 +42,7 @@ struct Validity {
   uint64_t pauses = 0;  // As PauseWatch::pauses.
 };
 
-enum class Place { kAtOnce, kPool, kDriver };
+enum class Runner { kAtOnce, kPool, kDriver };
 
 class Executor {
  public:
@@ -67,24 +67,24 @@ class Executor {
   Turn NewTurn() const { return {environment_, options_.store}; }
   // Whether a job has come too late to run.
   bool IsOutdated(const Validity& validity) const;
-  // Runs a job within the limits of its place. Errors as for Job::Run, and:
+  // Runs a job within the limits of its runner. Errors as for Job::Run, and:
   // - DEADLINE_EXCEEDED after Options::command_timeout_ms; RESOURCE_EXHAUSTED after kReadOnlyTimeoutMs;
   // - ABORTED if the node needs the thread; CANCELLED after SCRIPT KILL;
   // - the error of `check`, which runs about every millisecond.
-  // With may_start_over, returns nothing if the job is too long for this place or moment (limits.h).
+  // With may_start_over, returns nothing if the job is too long for this runner or moment (limits.h).
   using Result = absl::StatusOr<std::vector<Operation>>;
-  std::optional<Result> Run(Place place, bool may_start_over, Job* job, Transaction* transaction,
+  std::optional<Result> Run(Runner runner, bool may_start_over, Job* job, Transaction* transaction,
                             const Turn& turn, Reply* reply,
                             absl::FunctionRef<absl::Status()> check = absl::OkStatus);
   // Aborts all long jobs from now on, because the node stops.
   void Stop() { is_stopping_ = true; }
-  // The memory of the jobs that have finished on another thread, which no session counts yet. Each place has
+  // The memory of the jobs that have finished on another thread, which no session counts yet. Each runner has
   // its own, so that reads do not wait for the commit of a large write.
-  std::atomic<size_t>& finished_bytes(Place place) {
-    return place == Place::kDriver ? driver_bytes_ : pool_bytes_;
+  std::atomic<size_t>& finished_bytes(Runner runner) {
+    return runner == Runner::kDriver ? driver_bytes_ : pool_bytes_;
   }
-  // Whether further jobs at this place have to wait until earlier ones have returned.
-  bool IsSaturated(Place place) { return finished_bytes(place) >= options_.limits().finished_bytes(); }
+  // Whether further jobs of this runner have to wait until earlier ones have returned.
+  bool IsSaturated(Runner runner) { return finished_bytes(runner) >= options_.limits().finished_bytes(); }
   // Calls `done` on the server's thread. The calls for one group of the driver go there together.
   void Return(std::function<void()> done);
   // Makes the driver run another group soon.

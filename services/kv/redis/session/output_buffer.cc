@@ -10,7 +10,7 @@ absl::string_view OutputBuffer::BeginWrite() {
     head_.bytes.swap(tail_.bytes);
     head_.commit_number = tail_.commit_number;
   }
-  is_writing_ = !head_.bytes.empty() && MayRelease();
+  is_writing_ = !head_.bytes.empty() && MaySend();
   return is_writing_ ? head_.bytes : absl::string_view();
 }
 
@@ -21,8 +21,8 @@ void OutputBuffer::EndWrite(bool keeps_buffer) {
   if (!keeps_buffer || head_.bytes.capacity() > kKeptBytesMax) head_.bytes.shrink_to_fit();
 }
 
-bool OutputBuffer::MayRelease() const {
-  return !may_hold_ || route_.MayRelease(route_version_, head_.commit_number, MonotonicMs());
+bool OutputBuffer::MaySend() const {
+  return !may_hold_ || route_.MaySend(route_version_, head_.commit_number, MonotonicMs());
 }
 
 }  // namespace lamppost::kv::redis

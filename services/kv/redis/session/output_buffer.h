@@ -2,7 +2,7 @@
 //
 // Output is *held* until the commits that it shows are confirmed; see UnconfirmedKeys. It has two
 // parts. New output joins the *tail*. The *head* is held or being written. It does not grow, so later commits
-// cannot delay its release.
+// cannot delay it.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_OUTPUT_BUFFER_H_
@@ -20,7 +20,7 @@ namespace lamppost::kv::redis {
 
 class OutputBuffer {
  public:
-  // Nothing is released once the route has another version. The route must outlive this object.
+  // Nothing is sent once the route has another version. The route must outlive this object.
   OutputBuffer(const PublishedRoute* route, uint64_t route_version)
       : route_(*route), route_version_(route_version) {}
 
@@ -38,9 +38,9 @@ class OutputBuffer {
   // keeps_buffer: a small buffer stays allocated for later output.
   void EndWrite(bool keeps_buffer);
   bool is_writing() const { return is_writing_; }
-  // Whether BeginWrite has held bytes back. Call it again once MayRelease, which only the driver can change.
+  // Whether BeginWrite has held bytes back. Call it again once MaySend, which only the driver can change.
   bool IsHeld() const { return !head_.bytes.empty() && !is_writing_; }
-  bool MayRelease() const;
+  bool MaySend() const;
 
   size_t unsent_bytes() const { return head_.bytes.size() + tail_.bytes.size(); }
   size_t memory_bytes() const { return head_.bytes.capacity() + tail_.bytes.capacity(); }

@@ -14,7 +14,7 @@ class OutputBufferTest : public ::testing::Test {
     Route route;
     route.version = route_version;
     route_.Publish(route, /*lease_ends_ms=*/UINT64_MAX, {});
-    route_.Confirm(commit_number, Release());
+    route_.Confirm(commit_number, Clearance());
   }
   void Append(const std::string& bytes, uint64_t commit_number) {
     output_.tail()->append(bytes);
@@ -40,7 +40,7 @@ TEST_F(OutputBufferTest, LaterOutputNeitherDelaysNorJoinsHeldOutput) {
   EXPECT_EQ(output_.BeginWrite(), "secondthird");
 }
 
-TEST_F(OutputBufferTest, AnotherRouteReleasesNothing) {
+TEST_F(OutputBufferTest, AnotherRouteSendsNothing) {
   Append("reply", 5);
   Confirm(9, /*route_version=*/1);
   EXPECT_EQ(output_.BeginWrite(), "");

@@ -78,9 +78,9 @@ size_t Session::Advance() {
   is_throttled_ = !AskForMemory();
   const size_t commands = RunInTurn();
   // One batch may overlap with held replies, so a pipeline adds only few writes that may be undone.
-  const bool awaits_release = output_.IsHeld() && !output_.tail()->empty();
+  const bool awaits_clearance = output_.IsHeld() && !output_.tail()->empty();
   if (phase_ != Phase::kEnded && Is<Ready>() && !batch_.empty() && !IsOutputFull() && !is_throttled_ &&
-      !awaits_release)
+      !awaits_clearance)
     AwaitBatch();
   if (phase_ == Phase::kFailing) DropRequests();
   if (!last_error_.empty() && Is<Ready>() && batch_.empty())

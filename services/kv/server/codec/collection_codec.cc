@@ -106,15 +106,15 @@ std::string WalkPage(const Collection& collection, const PageRange& range,
                     const Value value = range.order == Order::kByScore
                                             ? Value{Value::Kind::kText, ScoreText(element.score())}
                                             : element.value();
-                    std::string place = PageStartOf(kind, range.order, element);
+                    std::string page_start = PageStartOf(kind, range.order, element);
                     bytes += kBytesForAnElement + element.name().size() + value.bytes.size();
                     const bool is_full = ++elements > range.elements_max || bytes > Collection::kPageBytes;
-                    if (is_full && !previous.empty() && place != previous) {
+                    if (is_full && !previous.empty() && page_start != previous) {
                       token = absl::WebSafeBase64Escape(
-                          std::string{static_cast<char>(kind), static_cast<char>(range.order)} + place);
+                          std::string{static_cast<char>(kind), static_cast<char>(range.order)} + page_start);
                       return false;
                     }
-                    previous = std::move(place);
+                    previous = std::move(page_start);
                     add(element.name(), value);
                     return true;
                   });

@@ -21,7 +21,7 @@ size_t FaultyOutbox::Clear(const std::string& to) {
   const uint64_t now_ms = MonotonicMs();
   const size_t cleared = faults_.At(now_ms).count(to);
   faults_.Clear(to);
-  ReleaseEnded(now_ms);
+  ForwardEnded(now_ms);
   return cleared;
 }
 
@@ -30,7 +30,7 @@ size_t FaultyOutbox::ClearAll() {
   const size_t cleared = faults_.At(now_ms).size() + (IsPaused() ? 1 : 0);
   paused_ = false;
   faults_.ClearAll();
-  ReleaseEnded(now_ms);
+  ForwardEnded(now_ms);
   return cleared;
 }
 
@@ -119,7 +119,7 @@ void FaultyOutbox::Deliver(Held held) {
 }
 
 // Sends a held message, or drops it if the link is cut or the node is paused by now.
-void FaultyOutbox::Release(const std::string& to, Held held) {
+void FaultyOutbox::Forward(const std::string& to, Held held) {
   const auto& faults = faults_.At(MonotonicMs());
   const auto fault = faults.find(to);
   const bool is_cut = fault != faults.end() && fault->second.cut;
@@ -129,21 +129,21 @@ void FaultyOutbox::Release(const std::string& to, Held held) {
   if (const auto* sync = std::get_if<HeldMessage>(&held)) Mark(TraceKind::kDrop, to, sync->message, 0);
 }
 
-void FaultyOutbox::ReleaseDue(uint64_t now_ms) {
+void FaultyOutbox::ForwardDue(uint64_t now_ms) {
   while (!held_.empty() && held_.begin()->first <= now_ms) {
     auto [to, held] = std::move(held_.extract(held_.begin()).mapped());
-    Release(to, std::move(held));
+    Forward(to, std::move(held));
   }
 }
 
 // When a fault ends, its held messages are sent at once, so that later messages do not overtake them.
-void FaultyOutbox::ReleaseEnded(uint64_t now_ms) {
+void FaultyOutbox::ForwardEnded(uint64_t now_ms) {
   const auto& faults = faults_.At(now_ms);
   for (auto it = held_.begin(); it != held_.end();) {
     const auto current = it++;
     if (faults.count(current->second.first) > 0) continue;
     auto [to, held] = std::move(held_.extract(current).mapped());
-    Release(to, std::move(held));
+    Forward(to, std::move(held));
   }
 }
 
@@ -151,10 +151,10 @@ void FaultyOutbox::Poll(uint64_t now_ms) {
   const auto& faults = faults_.At(now_ms);
   const bool has_ended = std::any_of(faulty_links_.begin(), faulty_links_.end(),
                                      [&](const std::string& to) { return faults.count(to) == 0; });
-  if (has_ended) ReleaseEnded(now_ms);
+  if (has_ended) ForwardEnded(now_ms);
   faulty_links_.clear();
   for (const auto& [to, fault] : faults) faulty_links_.insert(to);
-  ReleaseDue(now_ms);
+  ForwardDue(now_ms);
   next_->Poll(now_ms);
 }
 

@@ -99,10 +99,10 @@ class FaultyOutbox : public Outbox, public Ingress {
   bool AdmitsAny();
   void Hold(const std::string& to, uint64_t delay_ms, Held held);
   void Deliver(Held held);
-  void Release(const std::string& to, Held held);
-  void ReleaseDue(uint64_t now_ms);
-  // Releases the held messages of links without a fault.
-  void ReleaseEnded(uint64_t now_ms);
+  void Forward(const std::string& to, Held held);
+  void ForwardDue(uint64_t now_ms);
+  // Forwards the held messages of links without a fault.
+  void ForwardEnded(uint64_t now_ms);
 
   LinkFaults faults_;
   const Replica* const replica_;

@@ -112,15 +112,15 @@ class LongRun {
     std::vector<Address> grpc_addresses;
     std::vector<Address> redis_addresses;
     for (int i = 0; i < arena_->member_count(); ++i) {
-      const Place place = arena_->network()->PlaceOf(i);
+      const Location location = arena_->network()->LocationOf(i);
       const absl::StatusOr<int> port = testing::ReservePort();
       if (!port.ok()) return port.status();
-      grpc_addresses.push_back(ParseAddress(place.client_address).value());
-      redis_addresses.push_back(ParseAddress(absl::StrCat(place.control_host, ":", *port)).value());
+      grpc_addresses.push_back(ParseAddress(location.client_address).value());
+      redis_addresses.push_back(ParseAddress(absl::StrCat(location.control_host, ":", *port)).value());
       std::vector<std::string>* flags = arena_->node(i)->flags();
       flags->insert(flags->end(), {"--redis-port", absl::StrCat(*port), "--cache-bytes", "8MiB"});
       // In a namespace, clients reach the Redis port from outside.
-      if (place.control_host != "127.0.0.1") flags->push_back("--insecure");
+      if (location.control_host != "127.0.0.1") flags->push_back("--insecure");
     }
     for (int i = 0; i < arena_->size(); ++i) {
       if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
