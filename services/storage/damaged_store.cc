@@ -182,7 +182,7 @@ absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory
     files[directory / table.relative_filename] = {table.smallestkey, table.largestkey, table.largest_seqno};
     last_number = std::max(last_number, table.file_number);
   }
-  const LogPosition end = LogEnd::Read(directory, LogEnd::kCommitted);
+  const LogPosition end = LogEnd::Read(directory, LogEnd::kAcknowledged);
   bool has_log = false;  // The latest one, in its full length.
   std::error_code error;
   for (fs::directory_iterator it(directory, error); it != fs::directory_iterator(); it.increment(error)) {

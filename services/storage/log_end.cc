@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include <algorithm>
 #include <array>
 
 namespace lamppost::kv {
@@ -30,14 +31,15 @@ LogPosition ReadPosition(int fd, LogEnd::Kind kind) {
 LogPosition LogEnd::Read(const std::string& directory, Kind kind) {
   const int fd = open((directory + "/" + kFileName).c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return {};
-  const LogPosition position = ReadPosition(fd, kind);
+  const LogPosition position = std::max(ReadPosition(fd, kind), ReadPosition(fd, kDurable));
   close(fd);
   return position;
 }
 
-LogEnd::LogEnd(const std::string& directory)
-    : fd_(open((directory + "/" + kFileName).c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644)) {
-  for (const Kind kind : {kCommitted, kDurable}) Set(kind, {});
+LogEnd::LogEnd(const std::string& directory, Durability acknowledgement)
+    : fd_(open((directory + "/" + kFileName).c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644)),
+      records_commits_(acknowledgement == Durability::kInterval) {
+  for (const Kind kind : {kAcknowledged, kDurable}) Write(kind, {});
 }
 
 LogEnd::~LogEnd() {
@@ -46,11 +48,29 @@ LogEnd::~LogEnd() {
   close(fd_);
 }
 
-LogPosition LogEnd::Get(Kind kind) const {
-  return ReadPosition(fd_, kind);
+void LogEnd::Committed(LogPosition end) {
+  absl::MutexLock lock(&mutex_);
+  committed_ = end;
+  if (records_commits_) Write(kAcknowledged, end);
 }
 
-void LogEnd::Set(Kind kind, LogPosition position) {
+void LogEnd::Flushed(LogPosition end) {
+  absl::MutexLock lock(&mutex_);
+  if (end > flushed_) Write(kDurable, flushed_ = end);
+}
+
+void LogEnd::FlushFailed() {
+  absl::MutexLock lock(&mutex_);
+  records_commits_ = false;
+  Write(kAcknowledged, {});
+}
+
+LogPosition LogEnd::committed() const {
+  absl::MutexLock lock(&mutex_);
+  return committed_;
+}
+
+void LogEnd::Write(Kind kind, LogPosition position) {
   const StoredPosition stored = EncodePosition(position);
   (void)!pwrite(fd_, &stored, sizeof(stored), kind * off_t{sizeof(stored)});
 }

@@ -1,15 +1,18 @@
 // Records how long the write-ahead log is, so that the next start notices a truncation.
 //
 // A truncated log looks like the log of an earlier crash. So the file LOG_END has two positions: the end of
-// the latest commit, and the end of the latest commit that is on stable storage. Each is written after the
-// log has reached it. A position that is outdated or missing therefore never rejects a sound store, and
-// commits need no second fsync.
+// the latest commit that is on stable storage, and the end of the latest commit that was acknowledged without
+// an fsync. Each is written after the log has reached it. A position that is outdated or missing therefore
+// never rejects a sound store, and commits need no second fsync.
 #ifndef LAMPPOST_SERVICES_STORAGE_LOG_END_H_
 #define LAMPPOST_SERVICES_STORAGE_LOG_END_H_
 
 #include <compare>
 #include <cstdint>
 #include <string>
+
+#include "absl/synchronization/mutex.h"
+#include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
@@ -25,24 +28,37 @@ class LogEnd {
  public:
   static constexpr char kFileName[] = "LOG_END";
   enum Kind {
-    kCommitted,  // The log keeps this length until the machine stops.
-    kDurable,    // The log also keeps this length after a power failure.
+    kAcknowledged,  // The log keeps this length until the machine stops, or an fsync fails.
+    kDurable,       // The log always keeps this length.
   };
 
+  // The result for kAcknowledged is never below that for kDurable.
   static LogPosition Read(const std::string& directory, Kind kind);
 
-  // Creates the file, or forgets its positions. REQUIRES: the caller has the store open.
-  explicit LogEnd(const std::string& directory);
+  // Creates the file, or forgets its positions. acknowledgement: as in RocksDbOptions. REQUIRES: the caller
+  // has the store open.
+  LogEnd(const std::string& directory, Durability acknowledgement);
   // Flushes the file to stable storage.
   ~LogEnd();
   LogEnd(const LogEnd&) = delete;
   LogEnd& operator=(const LogEnd&) = delete;
 
-  LogPosition Get(Kind kind) const;
-  void Set(Kind kind, LogPosition position);
+  // Report that the log has reached this position in the page cache, or on stable storage.
+  void Committed(LogPosition end);
+  void Flushed(LogPosition end);
+  // The file system may now drop the unflushed bytes, as a power failure does.
+  void FlushFailed();
+
+  LogPosition committed() const;
 
  private:
+  void Write(Kind kind, LogPosition position);
+
   const int fd_;
+  mutable absl::Mutex mutex_;
+  bool records_commits_ ABSL_GUARDED_BY(mutex_);
+  LogPosition committed_ ABSL_GUARDED_BY(mutex_);
+  LogPosition flushed_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost::kv

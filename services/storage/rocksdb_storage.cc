@@ -45,13 +45,19 @@ std::string CommitMarkPath(const std::string& directory, absl::string_view store
   return absl::StrCat(directory, "/lamppost-", store_id);
 }
 
-// A reboot deletes the store's CommitMark. While it exists, even commits without an fsync must be in the log.
+bool IsTmpfs(const std::string& directory) {
+  struct statfs file_system {};
+  return statfs(directory.c_str(), &file_system) == 0 && file_system.f_type == TMPFS_MAGIC;
+}
+
+// A reboot deletes the store's CommitMark, provided that it is in memory. While it exists, even commits
+// without an fsync must be in the log.
 LogEnd::Kind ExpectedLogEnd(const std::string& directory, const std::string& mark_directory) {
   std::string id;
   std::getline(std::ifstream(directory + "/IDENTITY"), id);
   const bool has_mark =
-      !mark_directory.empty() && access(CommitMarkPath(mark_directory, id).c_str(), F_OK) == 0;
-  return has_mark ? LogEnd::kCommitted : LogEnd::kDurable;
+      IsTmpfs(mark_directory) && access(CommitMarkPath(mark_directory, id).c_str(), F_OK) == 0;
+  return has_mark ? LogEnd::kAcknowledged : LogEnd::kDurable;
 }
 
 }  // namespace
@@ -71,14 +77,13 @@ rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned l
 
 std::unique_ptr<CommitMark> CommitMark::Open(const std::string& directory, absl::string_view store_id,
                                              uint64_t committed) {
+  if (!IsTmpfs(directory)) return nullptr;
   const std::string path = CommitMarkPath(directory, store_id);
   const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
   if (fd < 0) return nullptr;
   std::unique_ptr<CommitMark> mark(new CommitMark(fd));
-  struct statfs file_system {};
   struct stat file {};
-  const bool is_usable = fstatfs(fd, &file_system) == 0 && file_system.f_type == TMPFS_MAGIC &&
-                         fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == geteuid() &&
+  const bool is_usable = fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == geteuid() &&
                          flock(fd, LOCK_EX | LOCK_NB) == 0;
   if (!is_usable) return nullptr;
   Numbers last;
@@ -402,7 +407,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   const rocksdb::Status status = OpenRocksDb(db_options, storage->directory_, &storage->db_);
   if (!status.ok()) return FromRocksDb(status, storage->directory_);
   rocksdb::DB* const db = storage->db_.get();
-  storage->log_end_ = std::make_unique<LogEnd>(storage->directory_);
+  storage->log_end_ = std::make_unique<LogEnd>(storage->directory_, options.acknowledgement);
   storage->compactor_ = std::make_unique<Compactor>(db, storage->directory_,
                                                     absl::Milliseconds(options.garbage_check_interval_ms));
   std::string id;
@@ -526,8 +531,8 @@ void RocksDbStorage::RecordLogEnd(Durability durability) {
   committed_log_ = is_known ? log->LogNumber() : 0;
   if (!is_known) return;
   const LogPosition end = {log->LogNumber(), log->SizeFileBytes()};
-  log_end_->Set(LogEnd::kCommitted, end);
-  if (durability == Durability::kSync) log_end_->Set(LogEnd::kDurable, end);
+  log_end_->Committed(end);
+  if (durability == Durability::kSync) log_end_->Flushed(end);
 }
 
 // RocksDB runs one sync at a time, so a flush would first wait for the previous one. Once RocksDB has synced
@@ -552,14 +557,15 @@ rocksdb::Status RocksDbStorage::SyncLog(bool is_sealed) {
   ++syncs_ended_;
   if (fd < 0) synced_log_ = log;
   if (sync_status_.ok()) sync_status_ = status;
+  if (!status.ok() && log_end_ != nullptr) log_end_->FlushFailed();
   return sync_status_;
 }
 
 absl::Status RocksDbStorage::Flush() {
   if (absl::Status status = CheckWritable(); !status.ok()) return status;
-  const LogPosition end = log_end_->Get(LogEnd::kCommitted);
+  const LogPosition end = log_end_->committed();
   const rocksdb::Status status = SyncLog();
-  if (status.ok() && end > log_end_->Get(LogEnd::kDurable)) log_end_->Set(LogEnd::kDurable, end);
+  if (status.ok()) log_end_->Flushed(end);
   return FinishWrite(status);
 }
 

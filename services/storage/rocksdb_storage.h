@@ -100,6 +100,8 @@ struct RocksDbOptions {
   uint64_t garbage_check_interval_ms = 3000;  // See Compactor.
   // A tmpfs for the number of the latest commit (CommitMark). Empty: no mark.
   std::string mark_directory = {};
+  // kInterval: the owner acknowledges commits before their fsync, so a log without them counts as damaged.
+  Durability acknowledgement = Durability::kSync;
   // Called for every damaged read, write or compaction, from any thread and possibly often. Must not call
   // back. Empty: a compaction that meets damage makes all later writes fail.
   std::function<void(const absl::Status&)> on_damage = {};

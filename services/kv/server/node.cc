@@ -363,6 +363,7 @@ absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
   storage_options.memtable_bytes = settings_.memtable_bytes;
+  storage_options.acknowledgement = settings_.durability;
   storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   if (!environment_.is_store_temporary) storage_options.mark_directory = kMemoryDirectory;
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> storage =
