@@ -2,9 +2,11 @@
 #include "services/storage/rocksdb_storage.h"
 
 #include <linux/capability.h>
+#include <linux/magic.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -283,6 +285,34 @@ TEST_F(RocksDbStorageTest, PowerFailureMayLoseOnlyCommitsAfterTheLastFlush) {
   WriteBytes(log, flushed);
   Open();
   EXPECT_EQ(Get("flushed"), "1");
+}
+
+TEST_F(RocksDbStorageTest, UnflushedCommitsMustSurviveOnlyIfTheyAreAcknowledgedAndTheMarkIsInMemory) {
+  const auto opens_without_unflushed = [&](Durability acknowledgement, const std::string& mark_directory) {
+    fs::remove_all(directory_);
+    Open({.mark_directory = mark_directory, .acknowledgement = acknowledgement});
+    Put("flushed", "1");
+    EXPECT_TRUE(storage_->Flush().ok());
+    const std::string log = FilesEndingIn(directory_, ".log").back();
+    const std::string flushed = ReadBytes(log);
+    Put("later", "2");
+    const std::string end_before_the_crash = ReadBytes(directory_ + "/LOG_END");
+    storage_.reset();
+    WriteBytes(directory_ + "/LOG_END", end_before_the_crash);
+    WriteBytes(log, flushed.substr(0, flushed.size() - 1));
+    ExpectRefused(TryOpen({.mark_directory = mark_directory}), absl::StatusCode::kDataLoss, "DATA_CORRUPT");
+    WriteBytes(log, flushed);
+    const bool opens = TryOpen({.mark_directory = mark_directory}).ok();
+    storage_.reset();
+    fs::remove(MarkPath());
+    return opens;
+  };
+  EXPECT_FALSE(opens_without_unflushed(Durability::kInterval, "/dev/shm"));
+  EXPECT_TRUE(opens_without_unflushed(Durability::kSync, "/dev/shm"));
+  struct statfs file_system {};
+  ASSERT_EQ(statfs(::testing::TempDir().c_str(), &file_system), 0);
+  if (file_system.f_type == TMPFS_MAGIC) GTEST_SKIP() << "the temporary directory is a tmpfs";
+  EXPECT_TRUE(opens_without_unflushed(Durability::kInterval, ::testing::TempDir()));
 }
 
 TEST_F(RocksDbStorageTest, IgnoresADamagedLogEnd) {

@@ -529,7 +529,7 @@ TEST_P(RescueTest, NoNodeEmptiesItselfIfThePeerHasNotNoticedItsDamage) {
   ExpectNoneEmptied();
 }
 
-TEST_P(RescueTest, PeerThatHasLostItsDiskGetsTheReadableKeys) {
+TEST_P(RescueTest, PeerThatHasLostItsDiskDoesNotVouchButTheReadableKeysAreRescued) {
   WriteTable(a_);
   ASSERT_OK(a_->Start());
   Do(a_, {"put", "x", "in the log"});
@@ -538,8 +538,12 @@ TEST_P(RescueTest, PeerThatHasLostItsDiskGetsTheReadableKeys) {
   ASSERT_OK(b_->Start());
   Harm(a_);
   ASSERT_OK(a_->Launch());
-  ASSERT_OK(WaitLog(a_, kSetAside));
-  ASSERT_OK(a_->WaitServing());
+  ASSERT_OK(WaitLog(a_, "lamppost rescue --all"));
+  ExpectNoneEmptied();
+  ASSERT_EQ(RunLamppost({"rescue", "--all", a_->data_directory(), dump_}).exit_code, 0);
+  for (Node* node : {a_, b_}) node->WipeDisk();
+  ASSERT_OK(cluster_->StartAll());
+  Do(a_, {"load", dump_});
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_EQ(b_->client()->Text("x"), "in the log");
   const std::map<std::string, uint64_t> keys_min = {{"flipped", 980}, {"truncated", 300}, {"deleted", 1}};

@@ -101,18 +101,16 @@ class MessageClockTest : public ::testing::Test {
       });
     }));
   }
-  // Only a node with a damaged store makes these two calls.
-  void OfferAndVouch() {
+  // Only a node with a damaged store makes this call.
+  void Vouch() {
     const auto stub = kv::v1::ReplicationService::NewStub(
         grpc::CreateChannel(to_a_.address(), grpc::InsecureChannelCredentials()));
-    const auto call = [&](auto method, auto request, auto response) {
-      grpc::ClientContext context;
-      request.mutable_clock()->set_node_id("B");
-      request.set_cluster(a_.client()->Status()->cluster());
-      (void)((*stub).*method)(&context, request, &response);
-    };
-    call(&kv::v1::ReplicationService::Stub::Offer, kv::v1::OfferRequest(), kv::v1::OfferResponse());
-    call(&kv::v1::ReplicationService::Stub::Vouch, kv::v1::VouchRequest(), kv::v1::VouchResponse());
+    grpc::ClientContext context;
+    kv::v1::VouchRequest request;
+    request.mutable_clock()->set_node_id("B");
+    request.set_cluster(a_.client()->Status()->cluster());
+    kv::v1::VouchResponse response;
+    (void)stub->Vouch(&context, request, &response);
   }
   // The commands would notice by themselves that there is no such node.
   void RemoveAndHandOver() {
@@ -183,7 +181,7 @@ TEST_F(MessageClockTest, IsInEveryMessageOfEveryMethod) {
   }
   RunUntilAnswered("watch", "/Watch");
   RunUntilAnswered("trace", "/Trace");
-  OfferAndVouch();
+  Vouch();
   RemoveAndHandOver();
   ASSERT_OK(b_.Stop().status());  // Ends a link with an error.
 

@@ -6,6 +6,7 @@
 // |----------|---------------------------------------------------------------------------|
 // | gate     | appends one byte, and waits while another process has the file's flock    |
 // | delay_us | sleeps for the time in the file                                           |
+// | failure  | fails with EIO                                                            |
 // | lengths  | appends the line "INODE LENGTH" instead of waiting for the machine's disk |
 #include <fcntl.h>
 #include <sys/file.h>
@@ -61,8 +62,13 @@ int Sync(int system_call, int fd) {
   if (folder < 0) std::abort();
   PassGate(folder);
   Delay(folder);
-  const bool is_recorded = RecordLength(folder, fd, file);
+  const bool fails = faccessat(folder, "failure", F_OK, 0) == 0;
+  const bool is_recorded = !fails && RecordLength(folder, fd, file);
   close(folder);
+  if (fails) {
+    errno = EIO;
+    return -1;
+  }
   return is_recorded ? 0 : static_cast<int>(syscall(system_call, fd));
 }
 

@@ -49,6 +49,15 @@ class Disk:
             self._lock_new_gate()
             yield
 
+    @contextlib.contextmanager
+    def failing(self):
+        """Each fsync within the context fails."""
+        (self._folder / "failure").touch()
+        try:
+            yield
+        finally:
+            (self._folder / "failure").unlink()
+
     def discard_unflushed(self, files):
         """Cuts each file back to the bytes that an fsync has covered."""
         lines = (self._folder / "lengths").read_text().splitlines()

@@ -3,9 +3,11 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include <unistd.h>
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/cluster/rescued_key.h"
@@ -16,6 +18,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/rescue.h"
+#include "services/kv/core/store/undo_log.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
@@ -56,11 +59,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     if (!arguments_.all) {
       const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
       if (!answer.ok()) return context_->Report(FailureOf(answer));
-      if (answer.response.health() != kv::v1::HEALTH_IN_SYNC) {
-        return context_->ReportUsage(
-            "cannot rescue yet: the node is not in sync with every member, which may have later writes; wait "
-            "until 'status' says so, or remove a lost member");
-      }
+      if (const std::string why = WhyNotYet(answer.response); !why.empty()) return context_->ReportUsage(why);
       for (const auto& entry : answer.response.version_vector())
         node_.version_vector.Raise({entry.origin().node_id(), entry.origin().incarnation()}, entry.counter());
     }
@@ -74,7 +73,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
       status = snapshot_->Finish();
     }
     for (const auto& [key, candidate] : candidates_) {
-      arguments_.all ? dump_.Add(LinesOf(key, candidate, now_ms_).lines) : Judge(key, candidate);
+      arguments_.all ? AddUnjudged(key, candidate) : Judge(key, candidate);
     }
     if (status.ok() && doubtful_.keys > 0) status = doubtful_.Commit();
     if (status.ok()) status = dump_.Commit();
@@ -89,6 +88,36 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
   // Without the dictionary of the state, a record has a value and a counter, but no origin. It then gets one
   // that no node covers, and that sorts after all others.
   static constexpr absl::string_view kUnknownNode = "~";
+
+  // Returns the reason if the node may lack later writes of the keys. It cannot be in sync with a member that
+  // still keeps the damaged store, but that member has no other writes.
+  std::string WhyNotYet(const kv::v1::StatusResponse& status) const {
+    const std::string& directory = arguments_.directory;
+    std::vector<const kv::v1::PeerStatus*> missing;
+    for (const kv::v1::PeerStatus& peer : status.peers()) {
+      if (peer.health() != kv::v1::HEALTH_IN_SYNC) missing.push_back(&peer);
+    }
+    if (missing.size() == 1 && missing[0]->health() == kv::v1::HEALTH_UNREACHABLE &&
+        MayStillKeep(missing[0]->node_id()))
+      return "";
+    if (const auto stores = kv::SetAsideStores(directory); !stores.empty())
+      return absl::StrCat("DIR holds the node's new store; name ", stores.back());
+    if (status.health() == kv::v1::HEALTH_IN_SYNC) return "";
+    return "cannot rescue yet: the node is not in sync with every member, which may have later writes; wait "
+           "until 'status' says so, or remove a lost member";
+  }
+
+  // Whether the store may be the present one of this member.
+  bool MayStillKeep(const std::string& member) const {
+    bool may_keep = !kv::IsSetAsideStore(arguments_.directory);
+    const auto is_identity = [](absl::string_view key, absl::string_view) { return key == kv::kIdentityKey; };
+    const auto compare = [&](const kv::ReadableEntry& entry) {
+      may_keep &= kv::DecodeIdentity(entry.value).value_or(kv::Identity()).node_id == member;
+    };
+    kv::Pace pace(0);
+    return kv::ReadDamagedSpace(arguments_.directory, kv::Space::kMeta, is_identity, compare, &pace).ok() &&
+           may_keep;
+  }
 
   std::optional<kv::Version> VersionOf(const kv::ReadableEntry& entry) {
     const absl::StatusOr<kv::RecordView> record = kv::ParseRecord(entry.value);
@@ -109,6 +138,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     if (entry.space == kv::Space::kMeta) {
       if (entry.key == kv::kIdentityKey)
         cluster_ = kv::DecodeIdentity(entry.value).value_or(kv::Identity()).cluster;
+      if (absl::StartsWith(entry.key, kv::kUndoKeyPrefix)) undo_records_.emplace(entry.key, entry.value);
       if (entry.key != kv::kStateKey) return;
       const absl::StatusOr<kv::State> state = kv::DecodeState(entry.value);
       if (state.ok()) store_ = *state;
@@ -128,7 +158,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
       // Strings need not stay in memory.
       RescuedKey rescued;
       rescued.own = *std::move(version);
-      dump_.Add(LinesOf(key, rescued, now_ms_).lines);
+      AddUnjudged(key, rescued);
     } else {
       candidates_[key].own = *std::move(version);
       candidates_[key].may_be_outdated = entry.may_be_outdated;
@@ -167,6 +197,17 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     return absl::OkStatus();
   }
 
+  // Whether the key's latest write is in the undo log. Its client has probably had no reply, and the peer may
+  // have served without it. REQUIRES: Space::kMeta has been read.
+  bool IsUnconfirmed(const std::string& key) {
+    if (!unconfirmed_keys_) unconfirmed_keys_ = kv::UndoLog::KeysOf(undo_records_);
+    return unconfirmed_keys_->contains(key);
+  }
+
+  void AddUnjudged(const std::string& key, const RescuedKey& rescued) {
+    (IsUnconfirmed(key) ? doubtful_ : dump_).Add(LinesOf(key, rescued, now_ms_).lines);
+  }
+
   // Each change of an element also writes the header, so the verdict on the header holds for all of them.
   void Judge(const std::string& key, const RescuedKey& candidate) {
     const std::optional<kv::Version>& own = candidate.own;
@@ -189,7 +230,8 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     // can end elements without a tombstone.
     const bool may_be_deleted = candidate.may_be_outdated && (is_collection || !has_latest_state_ ||
                                                               current_tombstones_ != store_.tombstones);
-    (verdict == kv::RescueVerdict::kLacked && is_safe && !may_be_deleted ? dump_ : doubtful_).Add(lines);
+    const bool is_certain = verdict == kv::RescueVerdict::kLacked && is_safe && !may_be_deleted;
+    (is_certain && !IsUnconfirmed(key) ? dump_ : doubtful_).Add(lines);
   }
 
   std::string Summary() const {
@@ -209,7 +251,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     }
     if (doubtful_.keys > 0) {
       absl::StrAppend(&text, "\nreview ", doubtful_.keys, " more in ", doubtful_.path,
-                      ": deletions, and values that may undo a later write or deletion");
+                      ": deletions, unconfirmed writes, and values that may undo a later write or deletion");
     }
     return text;
   }
@@ -225,6 +267,8 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
   kv::State store_;
   bool has_latest_state_ = false;
   kv::RecordDecoder decoder_{&store_.dictionary};
+  std::map<std::string, std::string> undo_records_;
+  std::optional<std::set<std::string>> unconfirmed_keys_;
   uint64_t readable_keys_ = 0;
   uint64_t current_tombstones_ = 0;
   std::map<std::string, RescuedKey, std::less<>> candidates_;
@@ -240,9 +284,6 @@ int RunRescue(Context* context) {
   if (!IsStandardOutput(file) &&
       (access(file.c_str(), F_OK) == 0 || access((file + ".doubtful").c_str(), F_OK) == 0))
     return context->ReportUsage("rescue overwrites neither FILE nor FILE.doubtful; name a new file");
-  const RescueArguments& rescue = context->arguments().rescue;
-  if (const auto stores = kv::SetAsideStores(rescue.directory); !rescue.all && !stores.empty())
-    return context->ReportUsage(absl::StrCat("DIR holds the node's new store; name ", stores.back()));
   return Rescue(context).Run();
 }
 

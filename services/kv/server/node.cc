@@ -365,7 +365,7 @@ absl::Status Node::OpenStorage() {
   storage_options.memtable_bytes = settings_.memtable_bytes;
   storage_options.acknowledgement = settings_.durability;
   storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
-  if (!environment_.is_store_temporary) storage_options.mark_directory = kMemoryDirectory;
+  storage_options.mark_directory = kMemoryDirectory;
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> storage =
       RocksDbStorage::Open(settings_.data_directory, storage_options);
   if (!storage.ok()) return storage.status();
@@ -454,7 +454,7 @@ absl::Status Node::Serve() {
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
-      [this](const Identity& caller, const Legacy& legacy) { return JudgeOffer(caller, legacy); });
+      [this](const Identity& caller, const OwedWrites& owed) { return CheckCanVouch(caller, owed); });
   SnapshotCallsOptions snapshots;
   snapshots.cluster = settings_.cluster;
   snapshots.estimate_bytes = [this] { return storage_->EstimatedDataBytes(); };
@@ -617,7 +617,6 @@ void Node::Drain() {
   }
   if (driver_) driver_->Stop();
   witness_link_.reset();
-  if (is_running_) UpdateDelivery();
 }
 
 void Node::StopFailover() {
@@ -627,7 +626,7 @@ void Node::StopFailover() {
     const auto may_catch_up = [this](const Peer& peer) {
       return replica_->members().IsAnswering(peer) && !peer.needs_unreadable_data();
     };
-    const bool is_election_stuck = failover_->status().primary.empty() && !delivery().stuck_peers.empty() &&
+    const bool is_election_stuck = failover_->status().primary.empty() && delivery().has_stuck_peer &&
                                    std::ranges::none_of(replica_->peers(), may_catch_up);
     return failover_->HasStopped() || is_election_stuck;
   });
@@ -736,14 +735,15 @@ void Node::PollDamage(uint64_t now_ms) {
 
 void Node::UpdateDelivery() {
   Delivery delivery;
-  delivery.legacy = {replica_->LastWrites(), replica_->data_state().gc_watermark, replica_->cluster_id()};
-  delivery.incarnation = replica_->me().incarnation;
+  delivery.owed = OwedWrites::Of(settings_.node_id, replica_->local_state(), replica_->data_state(),
+                                 settings_.redis.has_value());
+  delivery.last_writes = replica_->LastWrites();
+  delivery.is_decided = replica_->IsIncarnationDecided();
   for (const Peer& peer : replica_->peers()) {
     if (!replica_->members().IsAnswering(peer)) continue;
     delivery.reaches_peer = true;
-    delivery.has_catch_up |= peer.link().state() == LinkState::kCatchingUp;
-    if (peer.needs_unreadable_data() && peer.last_refusal() == Refusal::kNone)
-      delivery.stuck_peers.insert(peer.node_id());
+    if (peer.last_refusal() != Refusal::kNone) continue;
+    (peer.needs_unreadable_data() ? delivery.has_stuck_peer : delivery.has_receiving_peer) = true;
   }
   absl::MutexLock lock(&delivery_mutex_);
   delivery_ = std::move(delivery);
@@ -754,24 +754,23 @@ Delivery Node::delivery() const {
   return delivery_;
 }
 
-// A node that is damaged or full would wait for the writes in vain.
-absl::Status Node::JudgeOffer(const Identity& caller, const Legacy& legacy) {
-  if (caller.cluster != settings_.cluster || legacy.cluster_id.IsForeignTo(replica_->cluster_id())) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kClusterMismatch,
-                     absl::StrCat("it belongs to cluster ", settings_.cluster, " with the id ",
-                                  replica_->cluster_id().ToHex()));
-  }
-  const auto may_be_caller = [&](const Peer& peer) {
-    return !peer.is_retired() && (peer.node_id().empty() || peer.node_id() == caller.node_id);
+absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed) const {
+  const auto refuse = [](const char* reason, absl::string_view why) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reason, why);
   };
-  if (!CheckNodeId(caller.node_id).ok() || caller.node_id == settings_.node_id ||
-      std::ranges::none_of(replica_->peers(), may_be_caller)) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberUnknown,
-                     "the caller is not its peer");
+  if (owed.cluster_id.IsForeignTo(replica_->cluster_id())) {
+    return refuse(reasons::kClusterMismatch,
+                  absl::StrCat("it belongs to the cluster with the id ", replica_->cluster_id().ToHex()));
   }
+  if (absl::Status status = replica_->CheckCanFill(caller); !status.ok()) return status;
   if (absl::Status status = damage(); !status.ok()) return status;
-  if (failover_ && !replica_->WriteRefusal()) failover_->AwaitOfferedWrites(caller.node_id);
-  return CheckCanInherit(*replica_, caller.node_id, legacy);
+  if (!owed.AreHeldBy(replica_->me(), replica_->version_vector()))
+    return refuse(reasons::kMemberNotInSync, "it lacks writes of the damaged store");
+  if (owed.may_be_incomplete && failover_ && failover_->status().primary != settings_.node_id) {
+    return refuse(reasons::kMemberNotInSync,
+                  "it is not the primary, and may lack writes that the damage has destroyed");
+  }
+  return absl::OkStatus();
 }
 
 // A node is quiet if no client is active and all members have the same data on stable storage.

@@ -7,7 +7,6 @@
 #include <functional>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -18,6 +17,7 @@
 #include "services/kv/core/failover/failover.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/replication/replica.h"
+#include "services/kv/core/store/owed_writes.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
@@ -65,18 +65,16 @@ struct NodeEnvironment {
   std::function<void(NodeState, uint64_t now_ms)> on_alive;
   // Called when the node can no longer store anything. The owner should then stop it.
   std::function<void(const absl::Status&)> on_fatal_error;
-  // The store is used only once, so it leaves no CommitMark for a later process.
-  bool is_store_temporary = false;
 };
 
 // How far a node has passed on its writes.
 struct Delivery {
-  Legacy legacy;
-  uint64_t incarnation = 0;  // 0: not decided yet.
+  OwedWrites owed;
+  VersionVector last_writes;  // As in Replica.
+  bool is_decided = false;    // As Replica::IsIncarnationDecided.
   bool reaches_peer = false;
-  bool has_catch_up = false;
-  // The ids of the peers that accept this node's Syncs, but need data that it cannot read.
-  std::set<std::string> stuck_peers;
+  bool has_stuck_peer = false;      // A peer accepts this node's Syncs, but needs data that it cannot read.
+  bool has_receiving_peer = false;  // A peer accepts them, and is not stuck.
 };
 
 class Node : private Outbox {
@@ -106,7 +104,7 @@ class Node : private Outbox {
   void UpdateHealth();
   // As Scrubber::damage.
   absl::Status damage() const { return scrubber_->damage(); }
-  // As of the driver's latest poll. After Drain, it covers all writes.
+  // As of the driver's latest poll.
   Delivery delivery() const;
   // Rejects writes from the first call on. Returns true once a peer has all writes, or none is receiving
   // them.
@@ -139,7 +137,7 @@ class Node : private Outbox {
   void ReportAlive();
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
-  absl::Status JudgeOffer(const Identity& caller, const Legacy& legacy);
+  absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;
   void ObserveActivity(uint64_t now_ms);
   void SavePeers(const v1::StatusResponse& status);
 

@@ -1,32 +1,35 @@
 #include "services/kv/server/supervisor.h"
 
-#include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <cstdio>
 #include <filesystem>
 #include <future>
 #include <memory>
-#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
 #include <vector>
 
-#include "absl/cleanup/cleanup.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/common/grpc_status.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/common/service_notices.h"
 #include "services/common/signal_waiter.h"
 #include "services/common/version.h"
-#include "services/kv/core/replication/extract.h"
-#include "services/kv/server/damage_calls.h"
+#include "services/kv/core/store/owed_writes.h"
+#include "services/kv/server/admin/member_admin.h"
+#include "services/kv/server/codec/codec.h"
 #include "services/kv/server/node.h"
 #include "services/kv/server/peer_file.h"
 #include "services/kv/server/settings.h"
+#include "services/security/tls.h"
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
 #include "services/server/log_relay.h"
@@ -41,10 +44,8 @@ namespace {
 constexpr int kSupervisionMs = 1000;
 // How often a damaged node logs why it keeps its store.
 constexpr uint64_t kDamageLogIntervalMs = 60'000;
-// The node on an extract gives up after this time without a catch-up.
-constexpr uint64_t kExtractIdleMs = 15'000;
-// An extract interrupts the clients, so the pause after a failed one doubles up to this time.
-constexpr uint64_t kExtractPauseMsMax = 600'000;
+// The peer scrubs all of its data before it answers.
+constexpr absl::Duration kVouchTimeout = absl::Hours(1);
 // The maximum time for the last commit and for closing the store, after the time for calls.
 constexpr uint64_t kCloseMs = 60'000;
 
@@ -76,38 +77,41 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
   }
 }
 
-std::string RescueCommand(const Settings& settings, const std::string& store) {
-  Address node = settings.listen[0];
+// Returns the beginning of a command for this node.
+std::string CommandAt(const Settings& settings, Address node) {
   if (node.host == "0.0.0.0" || node.host == "::") node.host = "127.0.0.1";
   return absl::StrCat("lamppost --node ",
-                      node.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls), " rescue ",
-                      std::filesystem::absolute(store).string(), " rescued.jsonl");
+                      node.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls));
 }
 
-std::string RescueAllCommand(const Settings& settings) {
-  return absl::StrCat("lamppost rescue --all ", std::filesystem::absolute(settings.data_directory).string(),
-                      " rescued.jsonl");
+std::string RescueCommand(const std::string& beginning, const std::string& store) {
+  return absl::StrCat(beginning, " ", std::filesystem::absolute(store).string(), " rescued.jsonl");
 }
 
-// Passes the readable records of the closed store in `directory` to the builder, and commits its batches.
-absl::Status FillExtract(const std::string& directory, ExtractBuilder* builder, Storage* extract,
-                         Pace* pace) {
-  constexpr size_t kExtractBatchBytes = size_t{1} << 20;
-  absl::Status status;
-  WriteBatch batch;
-  const auto add = [&](const ReadableEntry& entry) {
-    entry.space == Space::kMeta ? builder->AddMeta(entry.key, entry.value, entry.may_be_outdated, &batch)
-                                : builder->AddData(entry.key, entry.value, &batch);
-    if (batch.bytes() >= kExtractBatchBytes)
-      status.Update(extract->Commit(std::exchange(batch, {}), Durability::kInterval));
+// Reads the files of the closed store. Usually its state is enough. If the damage may hide a later state, all
+// versions are read, too. Errors as for ReadDamagedSpace.
+absl::StatusOr<OwedWrites> ReadOwedWrites(const Settings& settings, Pace* pace) {
+  State state;
+  bool is_latest = false;
+  const auto is_state = [](absl::string_view key, absl::string_view) { return key == kStateKey; };
+  const auto decode = [&](const ReadableEntry& entry) {
+    const absl::StatusOr<State> decoded = DecodeState(entry.value);
+    if (decoded.ok()) state = *decoded;
+    is_latest = decoded.ok() && !entry.may_be_outdated;
   };
-  for (const Space space : {Space::kMeta, Space::kData}) {
-    const auto wants = [&](absl::string_view key, absl::string_view value) {
-      return space == Space::kMeta || builder->Wants(key, value);
+  absl::Status status = ReadDamagedSpace(settings.data_directory, Space::kMeta, is_state, decode, pace);
+  OwedWrites owed = OwedWrites::Of(settings.node_id, state, state, settings.redis.has_value());
+  owed.may_be_incomplete = !is_latest && settings.redis.has_value();
+  if (status.ok() && owed.may_be_incomplete) {
+    const auto add = [&](absl::string_view key, absl::string_view record) {
+      owed.AddLaterRecord(state, key, record);
+      return false;
     };
-    status.Update(ReadDamagedSpace(directory, space, wants, add, pace));
+    status = ReadDamagedSpace(
+        settings.data_directory, Space::kData, add, [](const ReadableEntry&) {}, pace);
   }
-  return status.ok() ? extract->Commit(batch, Durability::kInterval) : status;
+  if (!status.ok()) return status;
+  return owed;
 }
 
 // Not thread-safe. Use it on the thread that created the SignalWaiter.
@@ -121,39 +125,28 @@ class Supervisor {
   int Run();
 
  private:
-  // What a peer that has accepted an offer can do for this node.
-  enum class Help {
-    kNone,
-    kInherit,  // It should get an extract.
-    kFill,     // It has the writes, so it should vouch.
-  };
-  struct Helper {
-    Help help = Help::kNone;
-    VersionVector version_vector;
-  };
+  enum class Closing { kForNow, kForGood };
 
   NodeEnvironment MakeEnvironment();
   absl::Status Start();
-  // Runs the node and closes it. Returns whether it was closed in order to set its store aside.
-  bool Serve();
-  // Returns once a peer can help with the damage of the open store, or the node has to close.
-  Help AwaitHelp();
-  // Returns the final legacy of the node, unless a commit has failed.
-  std::optional<Legacy> Close();
-
-  // These run while the store is closed. They return whether a peer has all readable writes, and vouches.
-  bool PassOn();
-  absl::StatusOr<bool> PassOnExtract(const VersionVector& known);
-  absl::StatusOr<bool> ServeExtract();
-  std::string ExtractDirectory() const { return settings_.data_directory + "/extract"; }
-  void RemoveExtract() const;
+  // Returns when the node has to close.
+  Closing Serve();
+  void Close();
+  // Returns whether a peer vouches for the closed store. Asks only once if the store may open again.
+  bool AwaitVoucher(Closing closing);
 
   // Waits for at most this time. Returns false once the program has to end.
   bool Wait(int ms);
-  // Offers the legacy to the peers, and returns the first one that helps. With kFill, that peer has vouched.
-  // If no peer helps, logs why not.
-  Helper AskPeers(const Legacy& legacy, absl::FunctionRef<Help(const Heir&)> help_of);
+  // Runs `work` on another thread, and calls `cancel` if the program has to end or the node has to close.
+  template <typename Work>
+  auto RunCancellably(Work work, absl::FunctionRef<void()> cancel);
+  // Returns whether a peer vouches. Otherwise logs why not.
+  bool AskPeers(const OwedWrites& owed);
+  absl::Status CallVouch(const Address& peer, const OwedWrites& owed);
   std::vector<Address> Peers() const { return ReadPeerFile(settings_.data_directory, settings_.peers); }
+  std::string RescueAllCommand() const {
+    return RescueCommand("lamppost rescue --all", settings_.data_directory);
+  }
   int Fail(absl::string_view what, const absl::Status& why);
 
   Settings settings_;
@@ -163,10 +156,7 @@ class Supervisor {
   std::atomic<bool> has_failed_{false};
   std::atomic<bool> has_commit_met_damage_{false};  // Of node_, which has stopped.
   uint64_t next_damage_log_ms_ = 0;
-  uint64_t next_extract_ms_ = 0;
-  uint64_t extract_pause_ms_ = kSupervisionMs;
-  std::optional<Legacy> legacy_;  // Of the closed store. Unset: only its files can tell.
-  std::optional<StandingOffer> standing_offer_;
+  std::string logged_commands_;
   std::unique_ptr<Node> node_;  // Null while the store is closed.
 };
 
@@ -176,26 +166,23 @@ int Supervisor::Run() {
   while (true) {
     bool is_vouched = false;
     if (started.ok()) {
-      is_vouched = Serve() && PassOn();
+      const Closing closing = Serve();
+      Close();
+      is_vouched = AwaitVoucher(closing);
     } else {
       const int code = Fail("cannot start", started);
       if (!absl::IsDataLoss(started)) return code;
       if (Peers().empty()) {
         Log(LogLevel::kError, "keeps its damaged store and exits; you can save the readable data",
-            {{"run", RescueAllCommand(settings_)}});
+            {{"run", RescueAllCommand()}});
         return code;
       }
-      do {
-        is_vouched = PassOn();
-      } while (!is_vouched && Wait(kSupervisionMs));
+      is_vouched = AwaitVoucher(Closing::kForGood);
     }
     if (!Wait(0)) break;
     notices_->SuspendWatchdog("opening the store");
     if (is_vouched) {
       Log(LogLevel::kWarn, "a peer vouches for its data, so the node replaces its damaged store");
-      RemoveExtract();
-      extract_pause_ms_ = kSupervisionMs;
-      next_extract_ms_ = 0;
       const absl::Status status = WithLock(directory, SetStoreAside);
       if (!status.ok()) return Fail("cannot set the damaged store aside", status);
     }
@@ -247,145 +234,74 @@ absl::Status Supervisor::Start() {
     Log(LogLevel::kWarn,
         "a damaged store was set aside; delete it only after this command has saved the writes that no "
         "member has",
-        {{"run", RescueCommand(settings_, store)}});
+        {{"run", RescueCommand(CommandAt(settings_, settings_.listen[0]) + " rescue", store)}});
   }
   return absl::OkStatus();
 }
 
-bool Supervisor::Serve() {
-  if (AwaitHelp() == Help::kFill) {
+Supervisor::Closing Supervisor::Serve() {
+  while (true) {
+    // Under load, no peer ever has the very latest writes. So the node asks for those of the previous round.
+    Delivery earlier = node_->delivery();
+    if (!Wait(kSupervisionMs) || has_commit_met_damage_) return Closing::kForNow;
+    if (node_->damage().ok()) {
+      if (earlier.has_stuck_peer)
+        node_->SuspectDamage(absl::DataLossError("a peer needs data that the node cannot read"));
+      continue;
+    }
+    if (!earlier.is_decided) continue;
+    const bool is_stuck = earlier.has_stuck_peer && !earlier.has_receiving_peer;
+    if (is_stuck && earlier.owed.writes.Max() > 0) return Closing::kForGood;
+    // The node first sends all that it can, whether it owes these writes or not.
+    if (!is_stuck) earlier.owed.writes.RaiseAll(earlier.last_writes);
+    if (!AskPeers(earlier.owed)) continue;
     while (Wait(20) && !has_commit_met_damage_ && !node_->HandOver()) {
     }
-  }
-  legacy_ = Close();
-  return Wait(0);
-}
-
-Supervisor::Help Supervisor::AwaitHelp() {
-  while (true) {
-    // Under load, no peer ever has the very latest writes. So the node offers those of the previous round.
-    const Delivery earlier = node_->delivery();
-    if (!Wait(kSupervisionMs) || has_commit_met_damage_) return Help::kNone;
-    if (node_->damage().ok() && earlier.stuck_peers.empty()) {
-      standing_offer_.reset();
-      continue;
-    }
-    if (!standing_offer_) standing_offer_.emplace(settings_, Peers(), earlier.legacy.cluster_id);
-    if (node_->damage().ok()) {
-      node_->SuspectDamage(absl::DataLossError("a peer needs data that the node cannot read"));
-      continue;
-    }
-    if (earlier.incarnation == 0) continue;
-    const Helper helper = AskPeers(earlier.legacy, [&](const Heir& heir) {
-      if (earlier.legacy.writes.IsCoveredBy(heir.version_vector)) return Help::kFill;
-      const bool inherits = earlier.stuck_peers.contains(heir.node_id) && MonotonicMs() >= next_extract_ms_;
-      return inherits ? Help::kInherit : Help::kNone;
-    });
-    if (helper.help != Help::kNone) return helper.help;
+    return Closing::kForNow;
   }
 }
 
-std::optional<Legacy> Supervisor::Close() {
+void Supervisor::Close() {
   const bool continues = Wait(0);
   if (is_signalled_) Log(LogLevel::kInfo, "draining");
   if (!continues) notices_->Stopping(settings_.drain_ms + kCloseMs);
   node_->Drain();
-  const Legacy legacy = node_->delivery().legacy;
   notices_->SuspendWatchdog("closing the damaged store");
   node_.reset();
-  return has_commit_met_damage_.exchange(false) ? std::nullopt : std::make_optional(legacy);
+  has_commit_met_damage_ = false;
 }
 
-bool Supervisor::PassOn() {
-  const Legacy legacy = legacy_.value_or(Legacy());
-  if (!standing_offer_) standing_offer_.emplace(settings_, Peers(), legacy.cluster_id);
-  const Helper helper = AskPeers(legacy, [this](const Heir& heir) {
-    if (legacy_ && legacy_->writes.IsCoveredBy(heir.version_vector)) return Help::kFill;
-    return MonotonicMs() >= next_extract_ms_ ? Help::kInherit : Help::kNone;
-  });
-  if (helper.help != Help::kInherit) return helper.help == Help::kFill;
-  RemoveExtract();
-  const absl::StatusOr<bool> is_vouched = PassOnExtract(helper.version_vector);
-  RemoveExtract();
-  if (!is_vouched.ok() && Wait(0))
-    Fail("cannot pass on the writes of its damaged store", is_vouched.status());
-  next_extract_ms_ = MonotonicMs() + extract_pause_ms_;
-  extract_pause_ms_ = std::min(2 * extract_pause_ms_, kExtractPauseMsMax);
-  return is_vouched.value_or(false);
+template <typename Work>
+auto Supervisor::RunCancellably(Work work, absl::FunctionRef<void()> cancel) {
+  auto result = std::async(std::launch::async, std::move(work));
+  while (result.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
+    if (!Wait(0) || has_commit_met_damage_) cancel();
+  }
+  return result.get();
 }
 
-absl::StatusOr<bool> Supervisor::PassOnExtract(const VersionVector& known) {
-  Log(LogLevel::kWarn, "searches its damaged store for readable writes that its peers lack");
-  absl::StatusOr<std::unique_ptr<RocksDbStorage>> extract =
-      RocksDbStorage::Open(ExtractDirectory(), {.memtable_bytes = settings_.memtable_bytes});
-  if (!extract.ok()) return extract.status();
-  ExtractBuilder builder({settings_.node_id, settings_.cluster}, known, settings_.witness.has_value());
+bool Supervisor::AwaitVoucher(Closing closing) {
+  if (!Wait(0)) return false;
   Pace pace(0);
-  auto filled =
-      std::async(std::launch::async, FillExtract, settings_.data_directory, &builder, extract->get(), &pace);
-  while (filled.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
-    if (!Wait(0)) pace.Stop();
+  const absl::StatusOr<OwedWrites> owed =
+      RunCancellably([&] { return ReadOwedWrites(settings_, &pace); }, [&] { pace.Stop(); });
+  if (!owed.ok()) {
+    if (!Wait(0)) return false;
+    Fail("keeps its damaged store and exits, because it cannot read the files", owed.status());
+    has_failed_ = true;
+    return false;
   }
-  if (absl::Status status = filled.get(); !status.ok()) return status;
-  if (!builder.CanDecode())
-    Log(LogLevel::kError,
-        "cannot pass on any write, because the store's state is lost; use 'lamppost rescue'");
-  legacy_ = builder.legacy();
-  const Helper helper = AskPeers(*legacy_, [&](const Heir& heir) {
-    if (builder.lacked_versions() > 0) return Help::kInherit;
-    return legacy_->writes.IsCoveredBy(heir.version_vector) ? Help::kFill : Help::kNone;
-  });
-  if (helper.help != Help::kInherit) return helper.help == Help::kFill;
-  const absl::Status status = (*extract)->Commit(builder.Finish(helper.version_vector), Durability::kSync);
-  if (!status.ok()) return status;
-  extract->reset();
-  Log(LogLevel::kWarn,
-      "passes on the readable writes of its damaged store; 'lamppost rescue' counts the lost ones",
-      {{"versions", builder.lacked_versions()}});
-  return ServeExtract();
-}
-
-// A peer learns the new incarnation with the last message of its catch-up.
-absl::StatusOr<bool> Supervisor::ServeExtract() {
-  Settings settings = settings_;
-  settings.data_directory = ExtractDirectory();
-  settings.peers = Peers();
-  settings.scrub_interval_ms = 0;  // An extract does not match its content hash.
-  NodeEnvironment environment = MakeEnvironment();
-  environment.is_store_temporary = true;
-  notices_->SuspendWatchdog("opening the extract of the damaged store");
-  absl::StatusOr<std::unique_ptr<Node>> node = Node::Start(settings, std::move(environment));
-  if (!node.ok()) return node.status();
-  node_ = *std::move(node);
-  const absl::Cleanup close = [this] { Close(); };
-  uint64_t active_ms = MonotonicMs();
-  while (Wait(kSupervisionMs) && !has_commit_met_damage_ && MonotonicMs() - active_ms < kExtractIdleMs) {
-    const Delivery delivery = node_->delivery();
-    if (delivery.has_catch_up && delivery.stuck_peers.empty()) active_ms = MonotonicMs();
-    if (delivery.incarnation == 0) continue;
-    const Helper helper = AskPeers(delivery.legacy, [&](const Heir& heir) {
-      const bool has_all = delivery.legacy.writes.IsCoveredBy(heir.version_vector) &&
-                           heir.version_vector.NewestIncarnation(settings_.node_id) >= delivery.incarnation;
-      return has_all ? Help::kFill : Help::kNone;
-    });
-    if (helper.help == Help::kFill) return true;
+  while (!AskPeers(*owed)) {
+    if (closing == Closing::kForNow || !Wait(kSupervisionMs)) return false;
   }
-  return false;
-}
-
-void Supervisor::RemoveExtract() const {
-  std::error_code error;
-  std::filesystem::remove_all(ExtractDirectory(), error);
-  if (error)
-    Log(LogLevel::kWarn, "cannot remove a temporary folder",
-        {{"path", ExtractDirectory()}, {"error", error.message()}});
+  return true;
 }
 
 bool Supervisor::Wait(int ms) {
   if (is_signalled_ || has_failed_) return false;
   if (node_ == nullptr) {
     notices_->Alive(ServiceNotices::Readiness::kNotYet, MonotonicMs(),
-                    "the store is damaged; waiting for a ready, undamaged peer");
+                    "the store is damaged; waiting for a peer that has its writes; see the log");
   } else {
     node_->UpdateHealth();
   }
@@ -393,25 +309,49 @@ bool Supervisor::Wait(int ms) {
   return !is_signalled_ && !has_failed_;
 }
 
-Supervisor::Helper Supervisor::AskPeers(const Legacy& legacy, absl::FunctionRef<Help(const Heir&)> help_of) {
-  const auto goes_on = [this] { return Wait(0) && !has_commit_met_damage_; };
+bool Supervisor::AskPeers(const OwedWrites& owed) {
   const bool is_cut_off = node_ != nullptr && !node_->delivery().reaches_peer;
+  const char* message =
+      "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
+      "node and save the readable data";
+  std::string commands = RescueAllCommand();
   std::string answers;
   for (const Address& peer : is_cut_off ? std::vector<Address>() : Peers()) {
-    const absl::StatusOr<Heir> heir = CallOffer(settings_, peer, legacy, goes_on);
-    const Help help = heir.ok() ? help_of(*heir) : Help::kNone;
-    const absl::Status status = help == Help::kFill ? CallVouch(settings_, peer, goes_on) : heir.status();
-    if (status.ok() && help != Help::kNone) return {help, heir->version_vector};
-    absl::StrAppend(&answers, answers.empty() ? "" : "; ", peer.Target(), ": ",
-                    status.ok() ? "it has not received all writes yet" : status.message());
+    const absl::Status status = CallVouch(peer, owed);
+    if (status.ok()) return true;
+    absl::StrAppend(&answers, answers.empty() ? "" : "; ", peer.Target(), ": ", status.message());
+    if (node_ != nullptr || ErrorReason(status) != reasons::kMemberNotInSync) continue;
+    message =
+        "keeps its damaged store and does not serve, because its peer may lack acknowledged Redis writes; "
+        "stop the node, run these commands, move the data directory away, and start the node";
+    const std::string at_peer = CommandAt(settings_, peer);
+    commands = absl::StrCat(RescueCommand(at_peer + " rescue", settings_.data_directory), " && ", at_peer,
+                            " load rescued.jsonl");
   }
-  if (MonotonicMs() < next_damage_log_ms_) return {};
+  if (!Wait(0) || (commands == logged_commands_ && MonotonicMs() < next_damage_log_ms_)) return false;
+  logged_commands_ = commands;
   next_damage_log_ms_ = MonotonicMs() + kDamageLogIntervalMs;
-  Log(LogLevel::kError,
-      "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
-      "node and save the readable data",
-      {{"peers", answers.empty() ? "none is reachable" : answers}, {"run", RescueAllCommand(settings_)}});
-  return {};
+  Log(LogLevel::kError, message,
+      {{"peers", answers.empty() ? "none is reachable" : answers}, {"run", commands}});
+  return false;
+}
+
+absl::Status Supervisor::CallVouch(const Address& peer, const OwedWrites& owed) {
+  v1::VouchRequest request;
+  request.mutable_clock()->set_node_id(settings_.node_id);
+  request.set_cluster(settings_.cluster);
+  request.set_cluster_id(owed.cluster_id.final_value());
+  ToProto(owed.writes, request.mutable_writes());
+  ToProto(owed.unconfirmed, request.mutable_unconfirmed_writes());
+  request.set_may_be_incomplete(owed.may_be_incomplete);
+  const auto credentials = settings_.tls.empty() ? nullptr : security::MakePeerCredentials(settings_.tls);
+  v1::ReplicationService::Stub stub(NewProbeChannel(peer, credentials));
+  grpc::ClientContext context;
+  context.set_deadline(absl::ToChronoTime(absl::Now() + kVouchTimeout));
+  v1::VouchResponse response;
+  const absl::Status status = FromGrpcStatus(
+      RunCancellably([&] { return stub.Vouch(&context, request, &response); }, [&] { context.TryCancel(); }));
+  return status.ok() && credentials ? CheckCertified(context, response.clock().node_id()) : status;
 }
 
 }  // namespace

@@ -1,14 +1,17 @@
 // The lamppost-kv program: runs a node, and replaces its store when that is damaged.
 //
-// | the store       | a peer                      | action                                                |
-// | is open         | has its writes, and vouches | hands over the latest writes, and closes the store    |
-// | is open         | needs unreadable data       | closes the store, if that peer may be its heir        |
-// | is open         | otherwise                   | serves the readable data, and asks again              |
-// | fails a commit  |                             | closes the store; exits if the node has no peer       |
-// | is closed       | has its writes, and vouches | sets the store aside, and starts with an empty one    |
-// | is closed       | may be its heir             | runs a node on an extract (extract.h), and asks again |
-// | was just closed | otherwise                   | opens it again                                        |
-// | does not open   | otherwise                   | waits with closed ports; exits without a peer         |
+// A peer *vouches* if it is ready and undamaged, and has the writes that the store owes (owed_writes.h). A
+// store is *stuck* if all peers that take its writes need unreadable ones. The first row that applies
+// decides:
+//
+// | the store                      | the node                                                            |
+// | is open, stuck and owes writes | closes it for good                                                  |
+// | is open, and a peer vouches    | hands over its latest writes, and closes it                         |
+// | is open                        | serves the readable data, and asks again                            |
+// | fails a commit                 | closes it; exits if it has no peer                                  |
+// | is closed, and a peer vouches  | sets it aside, and starts with an empty one                         |
+// | was just closed, not for good  | opens it again                                                      |
+// | stays closed, or does not open | names the commands for a rescue, and asks again; exits if alone     |
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 #define LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 

@@ -36,6 +36,10 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   if (has_only_undo_log && may_delay_clean_up && group_->now_ms < clean_up_due_ms_) return;
   clean_up_due_ms_ = group_->now_ms + kCleanUpDelayMs;
   undo_log_.WriteTo(batch);
+  if (undo_log_.forgotten_counter() > state_.final_redis_counter) {
+    state_.final_redis_counter = undo_log_.forgotten_counter();
+    group_->changes_state = true;
+  }
   if (has_only_undo_log && !batch->empty() && group_->output.urgency == Urgency::kAsConfigured)
     group_->output.urgency = Urgency::kCleanUp;
 }
@@ -73,6 +77,11 @@ void DataSet::NoteWritten(const Timestamp& write) {
   state_.version_vector.Raise(write.origin, write.counter);
   last_writes_.Raise(write.origin, write.counter);
   group_->changes_state = true;
+}
+
+void DataSet::NoteRedisWrite(const Timestamp& write, bool is_logged) {
+  state_.redis_writes.Raise(write.origin, write.counter);
+  if (!is_logged) state_.final_redis_counter = write.counter;
 }
 
 void DataSet::NoteReceived(const Timestamp& write) {

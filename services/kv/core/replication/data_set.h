@@ -45,6 +45,8 @@ class DataSet {
   void NoteReceived(const Timestamp& write);
   // The same for a repair, which does not count for LastWrites.
   void NoteRepaired(const Timestamp& write);
+  // Follows NoteWritten for an undoable write. is_logged: the undo log has it.
+  void NoteRedisWrite(const Timestamp& write, bool is_logged);
   void CountPartiallySynced() { ++partially_synced_count_; }
   // Both raise the GC watermark.
   void NoteCollected(const Timestamp& tombstone);

@@ -10,7 +10,6 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/replication/extract.h"
 #include "services/kv/core/replication/resolution.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
@@ -101,13 +100,9 @@ Replica::Replica(ReplicaOptions options, const Store* store)
       ledger_(options_, data_.table(), &group_),
       held_replies_(options_.held_replies_max) {
   data_.table()->ObserveElements(std::bind_front(&Ledger::OnElementEnding, &ledger_));
-  if (options_.extract_base) node_.RefuseWrites(CheckReady(Readiness::kFilling), Exempt::kNothing);
 }
 
 absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, const Store* store) {
-  const absl::StatusOr<std::optional<VersionVector>> extract_base = ReadExtractBase(*store);
-  if (!extract_base.ok()) return extract_base.status();
-  options.extract_base = *extract_base;
   std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
   if (absl::Status status = replica->Load(); !status.ok()) return status;
   replica->node_.DrawClusterId();
@@ -241,8 +236,7 @@ void Replica::DecideIncarnation() {
   const Membership::Claims claims = members_.ClaimsAbout(stored);
   if (!claims.is_complete && group_.now_ms - *started_ms_ < options_.incarnation_wait_ms) return;
   if (claims.is_duplicate) node_.BecomeDuplicate();
-  const char* const obstacle =
-      options_.extract_base ? "its store is an extract" : WhyNotContinue(stored, data, claims);
+  const char* const obstacle = WhyNotContinue(stored, data, claims);
   if (obstacle != nullptr) {
     StartNewIncarnation(obstacle);
   } else {
@@ -793,7 +787,6 @@ uint64_t Replica::NextTimeoutMs() const {
 }
 
 bool Replica::IsFilling() const {
-  if (options_.extract_base) return true;
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
   if (data_.HasPartiallySynced() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
   return (data_.state().filling && member_count() > 1) ||

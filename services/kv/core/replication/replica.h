@@ -112,10 +112,9 @@ class Replica {
   // Reports that everything in the store up to this version vector is on stable storage. Call it after each
   // flush of the storage, with the version vector of the last commit before the flush.
   void Flushed(const VersionVector& version_vector) { data_.Flushed(version_vector); }
-  // While a status is set, proposals and messages are rejected with it, unless they are exempt. A replica on
-  // an extract always rejects them.
+  // While a status is set, proposals and messages are rejected with it, unless they are exempt.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt = Exempt::kNothing) {
-    if (!options_.extract_base) node_.RefuseWrites(std::move(why), exempt);
+    node_.RefuseWrites(std::move(why), exempt);
   }
 
   // Sets the room on the disk. The replica rejects large writes and messages that may need more.

@@ -42,8 +42,6 @@ struct ReplicaOptions {
   // The store takes the place of a damaged one. If it is empty, the node is filling even before a peer
   // answers.
   bool replaces_store = false;
-  // Replica::Open sets it if the store is an extract (extract.h). Only peers that cover it get a catch-up.
-  std::optional<VersionVector> extract_base = {};
   uint64_t boot_id = 0;           // Random, different at each start.
   uint64_t incarnation_seed = 0;  // Random, for the low half of new incarnations.
 

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/owed_writes.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
@@ -208,6 +209,83 @@ TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
   std::string keys;
   for (const auto& [counter, of_event] : events) absl::StrAppend(&keys, of_event, " ");
   EXPECT_EQ(keys, "a bc ended grpc d ");
+}
+
+// B no longer gets the writes of A, whose store is then found damaged.
+class OwedWritesTest : public UndoTest {
+ protected:
+  OwedWritesTest() {
+    Put(kA, "confirmed", "1");
+    Settle();
+    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(replica->last_undoable_counter()); });
+    Settle();
+    SetFence(kB, 2);
+  }
+
+  State StoredState() const { return ReadState(cluster_.disk(kA)).value(); }
+  OwedWrites Owed(bool has_redis_port = true) const {
+    return OwedWrites::Of("A", StoredState(), StoredState(), has_redis_port);
+  }
+  bool HasB(const OwedWrites& owed) const {
+    return owed.AreHeldBy(cluster_.replica(kB).me(), cluster_.replica(kB).version_vector());
+  }
+  void ServeAlone() {
+    cluster_.Run(kA, [](Replica* replica) {
+      replica->LogUndoableWrites(false);
+      replica->Confirm(UINT64_MAX);
+    });
+  }
+};
+
+TEST_F(OwedWritesTest, ARedisWriteOfANodeThatServesAloneIsOwedUntilThePeerHasIt) {
+  ServeAlone();
+  Write(kA, "grpc", testing::PutText("1"), /*is_undoable=*/false);
+  EXPECT_TRUE(HasB(Owed()));
+  Put(kA, "alone", "1");
+  EXPECT_FALSE(HasB(Owed()));
+  EXPECT_FALSE(HasB(Owed(/*has_redis_port=*/false))) << "the node has restarted without its Redis port";
+  SetFence(kA, 2);
+  Settle();
+  EXPECT_TRUE(HasB(Owed()));
+}
+
+TEST_F(OwedWritesTest, AnUnconfirmedWriteIsOwedOnceItsNodeServesAlone) {
+  Put(kA, "unconfirmed", "1");
+  EXPECT_TRUE(HasB(Owed()));
+  ServeAlone();
+  EXPECT_FALSE(HasB(Owed()));
+}
+
+TEST_F(OwedWritesTest, AWriteInTheUndoLogIsOwedToAPeerThatMayHaveConfirmedAndLostIt) {
+  Put(kA, "unconfirmed", "1");
+  const Replica& b = cluster_.replica(kB);
+  EXPECT_FALSE(Owed().AreHeldBy({"B", b.me().incarnation + 1}, b.version_vector()));
+}
+
+TEST_F(OwedWritesTest, AReplicaOwesThePrimaryTheWritesThatItsBackupLacks) {
+  SetFence(kA, 2);
+  Settle();
+  const VersionVector backup = cluster_.replica(kB).version_vector();
+  Put(kB, "later", "1");
+  Settle();
+  EXPECT_FALSE(Owed().AreHeldBy(cluster_.replica(kB).me(), backup));
+  EXPECT_TRUE(Owed(/*has_redis_port=*/false).AreHeldBy(cluster_.replica(kB).me(), backup));
+}
+
+TEST_F(OwedWritesTest, RecordsRevealTheWritesThatAnOutdatedStateLacks) {
+  const State outdated = StoredState();
+  OwedWrites owed = Owed();
+  ServeAlone();
+  Put(kA, "alone", "1");
+  const auto record = [this](const char* key) { return cluster_.disk(kA).Get(Space::kData, key)->value(); };
+  owed.AddLaterRecord(outdated, "confirmed", record("confirmed"));
+  EXPECT_TRUE(HasB(owed));
+  owed.AddLaterRecord(outdated, "alone", record("alone"));
+  EXPECT_FALSE(HasB(owed));
+
+  OwedWrites without_state;
+  without_state.AddLaterRecord(State(), "confirmed", record("confirmed"));
+  EXPECT_FALSE(HasB(without_state)) << "nothing tells the origin of the record";
 }
 
 }  // namespace

@@ -383,8 +383,6 @@ VersionVector Sender::StartFor(const Peer& peer) const {
 // about the removal yet, but the other members would reject this data.
 void Sender::BeginCatchUp(Peer* peer, VersionVector start) {
   if (node_->state().removed) return peer->mutable_link()->Postpone("this node was removed");
-  if (options_.extract_base && !options_.extract_base->IsCoveredBy(peer->report().version_vector))
-    return peer->mutable_link()->Postpone("the peer has to catch up with an undamaged node first");
   if (NeedsFull(*peer)) return peer->mutable_link()->BeginFullSync();
   peer->mutable_link()->BeginCatchUp(std::move(start));
 }
@@ -538,14 +536,12 @@ bool Sender::IsLargeFirstCopy(const Peer& peer) const {
 //
 // | case                                                  | full Sync | why                                |
 // | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
-// | the store is an extract                               | no        | its missing keys are not deleted   |
 // | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
 // | its vector and `fully_synced` miss the GC watermark   | yes       | the peer may hold deleted keys     |
 // | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
   const VersionVector& fully_synced = peer.link().fully_synced();
   if (!fully_synced.empty() && data_->CappedGcWatermark().IsCoveredBy(fully_synced)) return false;
-  if (options_.extract_base) return false;
   if (fully_synced.empty() && IsLargeFirstCopy(peer)) return true;
   VersionVector known = peer.report().version_vector;
   known.RaiseAll(fully_synced);
@@ -587,7 +583,6 @@ void Sender::ContinueFull(Peer* peer) {
 
 // Whether the content hash in the peer's latest answer must equal this node's.
 bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
-  if (options_.extract_base) return false;
   if (!peer.link().IsLive() || is_receiving || !members_->IsAnswering(peer)) return false;
   if (peer.report().is_recounting || data_->state().recounts > 0) return false;
   for (const auto& [origin, counter] : peer.report().incoming) {

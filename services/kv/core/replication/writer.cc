@@ -335,7 +335,10 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   }
   if (!proposal.is_undoable || !tag.id.empty()) EndEvent();
   data_->NoteWritten(result.version);
-  if (proposal.is_undoable) last_undoable_counter_ = counter;
+  if (proposal.is_undoable) {
+    last_undoable_counter_ = counter;
+    data_->NoteRedisWrite(result.version, is_logged);
+  }
   if (!steps.front().operation->Is<action::RemoveExpired>()) collector_->NoteWrites(steps.size());
   if (!tag.id.empty())
     data_->requests()->Record({tag, result.version, result.sum, result.added, result.removed},

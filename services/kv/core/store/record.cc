@@ -165,6 +165,9 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.outdated_tombstones})
     PutVarint(number, &out);
+  if (data.redis_writes.empty()) return out;
+  PutVersionVector(data.redis_writes, &out);
+  PutVarint(data.final_redis_counter, &out);
   return out;
 }
 
@@ -197,6 +200,11 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   for (uint64_t* number :
        {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.outdated_tombstones})
     *number = decoder.Varint();
+  if (!decoder.Done()) {
+    state.redis_writes = GetVersionVector(&decoder);
+    state.final_redis_counter = decoder.Varint();
+    if (state.redis_writes.empty()) return DamagedRecord("state");
+  }
   if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;
 }

@@ -112,6 +112,10 @@ struct DataState {
   // missing. The others belong to partially synced versions.
   VersionVector received;
   VersionVector log_start;  // The log names all stored versions that this vector does not cover.
+  // The latest Redis write of each incarnation that has run on this store. Those up to the counter are final:
+  // they are not in the undo log, so their clients may have a reply.
+  VersionVector redis_writes;
+  uint64_t final_redis_counter = 0;
   Dictionary dictionary;
   bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
 

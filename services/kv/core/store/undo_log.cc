@@ -44,6 +44,16 @@ std::string UndoKey(uint64_t number) {
 
 }  // namespace
 
+std::set<std::string> UndoLog::KeysOf(const std::map<std::string, std::string>& records) {
+  std::set<std::string> keys;
+  const auto visit = [&keys](const UndoEntry& entry) {
+    if (entry.kind == UndoEntry::kWrite) keys.emplace(entry.key);
+    if (entry.kind == UndoEntry::kFinalWrite) keys.erase(std::string(entry.key));
+  };
+  for (const auto& [key, record] : records) ForEachUndoEntry(record, visit).IgnoreError();
+  return keys;
+}
+
 absl::Status UndoLog::Load(const StoreReader& store) {
   const KeyRange range = KeysWithPrefix(kUndoKeyPrefix);
   const std::unique_ptr<Cursor> cursor = store.Scan(Space::kMeta, range.start, range.end);
@@ -99,6 +109,7 @@ void UndoLog::AddReceived(const std::string& key, const Version& version) {
 
 void UndoLog::Forget(const Records& records) {
   constexpr size_t kLargeCommitKeys = 32'768;
+  forgotten_counter_ = records.counter;
   for (const KeyHash key : records.keys) {
     const auto it = keys_.find(key);
     if (--it->second == 0) keys_.erase(it);

@@ -12,6 +12,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -34,6 +35,10 @@ class UndoLog {
     std::vector<Version> received;  // From peers since then. They must be merged again.
   };
 
+  // Returns the keys that an undo of all writes would change. records: those under kUndoKeyPrefix, by their
+  // keys. Some may be missing or damaged.
+  static std::set<std::string> KeysOf(const std::map<std::string, std::string>& records);
+
   // DATA_LOSS: a record is damaged.
   absl::Status Load(const StoreReader& store);
 
@@ -43,6 +48,8 @@ class UndoLog {
 
   // The counter of the first unconfirmed write, or UINT64_MAX.
   uint64_t FirstCounter() const;
+  // The counter of the latest write that Confirm has forgotten, or 0.
+  uint64_t forgotten_counter() const { return forgotten_counter_; }
 
   // Call one of these before each change of a key. `before`: its record, or empty if it has none. The other
   // two do nothing unless the log contains the key. REQUIRES: the counters of writes do not fall.
@@ -80,6 +87,7 @@ class UndoLog {
   Records staged_;
   std::vector<std::string> staged_bytes_;  // Of each record.
   std::vector<uint64_t> removed_;
+  uint64_t forgotten_counter_ = 0;
   // The number of each key's writes in the log. Only for lookups; the order is never used.
   absl::flat_hash_map<KeyHash, size_t> keys_;
 };

@@ -224,53 +224,30 @@ SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) 
   return stream.get();
 }
 
-grpc::ServerUnaryReactor* ReplicationServiceImpl::RejectUnlessNode(grpc::CallbackServerContext* context) {
-  security::Gate* const gate = node_context_->gate();
-  const absl::Status denial = gate ? gate->AuthorizeNode(*context).status() : absl::OkStatus();
-  if (denial.ok()) return nullptr;
-  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
-  reactor->Finish(node_context_->Failure(context, denial));
-  return reactor;
-}
-
-grpc::ServerUnaryReactor* ReplicationServiceImpl::Offer(grpc::CallbackServerContext* context,
-                                                        const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
-  using Call = RawCall<v1::OfferRequest, v1::OfferResponse>;
-  if (grpc::ServerUnaryReactor* const rejected = RejectUnlessNode(context)) return rejected;
-  const auto judge = [this](std::unique_ptr<Call> call) {
-    auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
-    PostCall(node_context_->driver(), pending, [this, pending](Replica* replica) {
-      const v1::OfferRequest& request = pending->call->request();
-      const absl::Status status =
-          judge_offer_({request.clock().node_id(), request.cluster()},
-                       {FromProto(request.writes()), FromProto(request.gc_watermark()),
-                        ClusterId::FromFinal(request.cluster_id())});
-      ToProto(replica->version_vector(), pending->call->response()->mutable_version_vector());
-      if (!status.ok()) return Call::Fail(std::move(pending->call), status);
-      // The caller may give up its own copy of these writes.
-      node_context_->driver()->FlushThen([pending](const absl::Status& flush) {
-        flush.ok() ? Call::Answer(std::move(pending->call)) : Call::Fail(std::move(pending->call), flush);
-      });
-    });
-  };
-  return BeginCall<v1::OfferRequest, v1::OfferResponse>(node_context_, context, in, out,
-                                                        security::Right::kRead, judge);
-}
-
 grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerContext* context,
                                                         const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
   using Call = RawCall<v1::VouchRequest, v1::VouchResponse>;
-  if (grpc::ServerUnaryReactor* const rejected = RejectUnlessNode(context)) return rejected;
+  security::Gate* const gate = node_context_->gate();
+  if (absl::Status denial = gate ? gate->AuthorizeNode(*context).status() : absl::OkStatus(); !denial.ok()) {
+    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    reactor->Finish(node_context_->Failure(context, denial));
+    return reactor;
+  }
   const auto vouch = [this](std::unique_ptr<Call> call) {
     auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
     const auto finish = [this, pending](absl::Status status) {
       status.Update(node_context_->CheckReadable());
       status.ok() ? Call::Answer(std::move(pending->call)) : Call::Fail(std::move(pending->call), status);
     };
-    PostCall(node_context_->driver(), pending, [this, pending, finish](Replica* replica) {
+    PostCall(node_context_->driver(), pending, [this, pending, finish](Replica*) {
       const v1::VouchRequest& request = pending->call->request();
-      const absl::Status status = replica->CheckCanFill({request.clock().node_id(), request.cluster()});
-      status.ok() ? scrub_(finish) : finish(status);
+      const OwedWrites owed = {ClusterId::FromFinal(request.cluster_id()), FromProto(request.writes()),
+                               FromProto(request.unconfirmed_writes()), request.may_be_incomplete()};
+      const absl::Status status = check_can_vouch_({request.clock().node_id(), request.cluster()}, owed);
+      if (!status.ok()) return finish(status);
+      // The caller gives up its own copy of the writes.
+      node_context_->driver()->FlushThen(
+          [this, finish](const absl::Status& flush) { flush.ok() ? scrub_(finish) : finish(flush); });
     });
   };
   return BeginCall<v1::VouchRequest, v1::VouchResponse>(node_context_, context, in, out,

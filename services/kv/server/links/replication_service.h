@@ -12,8 +12,8 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
-#include "services/kv/core/replication/extract.h"
 #include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/owed_writes.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/links/heartbeat_inbox.h"
 
@@ -22,11 +22,10 @@ namespace lamppost::kv {
 class InboundStream;
 
 // Implements ReplicationService. Thread-safe.
-class ReplicationServiceImpl : public v1::ReplicationService::WithRawCallbackMethod_Sync<
-                                   v1::ReplicationService::WithRawCallbackMethod_Offer<
-                                       v1::ReplicationService::WithRawCallbackMethod_Vouch<
-                                           v1::ReplicationService::WithRawCallbackMethod_Heartbeat<
-                                               v1::ReplicationService::Service>>>> {
+class ReplicationServiceImpl
+    : public v1::ReplicationService::WithRawCallbackMethod_Sync<
+          v1::ReplicationService::WithRawCallbackMethod_Vouch<
+              v1::ReplicationService::WithRawCallbackMethod_Heartbeat<v1::ReplicationService::Service>>> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
@@ -34,21 +33,19 @@ class ReplicationServiceImpl : public v1::ReplicationService::WithRawCallbackMet
 
   // As Scrubber::Request.
   using Scrub = std::function<void(std::function<void(const absl::Status&)> done)>;
-  // Returns the status of the method Offer. Runs on the driver's thread.
-  using JudgeOffer = std::function<absl::Status(const Identity& caller, const Legacy&)>;
+  // Returns the status of the method Vouch, unless the scrub fails. Runs on the driver's thread.
+  using CheckCanVouch = std::function<absl::Status(const Identity& caller, const OwedWrites&)>;
 
   // node_context and `heartbeats` must outlive the service.
   ReplicationServiceImpl(NodeContext* node_context, HeartbeatInbox* heartbeats, Scrub scrub,
-                         JudgeOffer judge_offer)
+                         CheckCanVouch check_can_vouch)
       : node_context_(node_context),
         heartbeats_(heartbeats),
         scrub_(std::move(scrub)),
-        judge_offer_(std::move(judge_offer)) {}
+        check_can_vouch_(std::move(check_can_vouch)) {}
 
   grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Sync(
       grpc::CallbackServerContext* context) override;
-  grpc::ServerUnaryReactor* Offer(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
-                                  grpc::ByteBuffer* out) override;
   grpc::ServerUnaryReactor* Vouch(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                   grpc::ByteBuffer* out) override;
   grpc::ServerUnaryReactor* Heartbeat(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
@@ -62,13 +59,11 @@ class ReplicationServiceImpl : public v1::ReplicationService::WithRawCallbackMet
  private:
   friend class InboundStream;
   void Remove(LinkId link);
-  // Returns null if the caller is a node. Otherwise ends the call, and returns its reactor.
-  grpc::ServerUnaryReactor* RejectUnlessNode(grpc::CallbackServerContext* context);
 
   NodeContext* const node_context_;
   HeartbeatInbox* const heartbeats_;
   const Scrub scrub_;
-  const JudgeOffer judge_offer_;
+  const CheckCanVouch check_can_vouch_;
   // Limits how far callers can move the clock, because without TLS every caller can claim to be a member.
   // This node follows the clock of a member that is far ahead through its own link to that member.
   JumpBudget jumps_;
