@@ -16,7 +16,7 @@ import unittest
 import lamppost
 
 from tests.redis.resp import Connection, Error
-from tests.redis.servers import RedisNode
+from tests.redis.servers import INDEPENDENT, RedisNode
 from tests.support.nodes import TIMEOUT_S, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
 
 # Each client finishes this many rounds in every mix of versions.
@@ -179,11 +179,11 @@ class UpgradeTest(unittest.TestCase):
     def test_two_nodes(self):
         self.upgrade_and_go_back("AB")
 
-    def test_three_nodes(self):
-        self.upgrade_and_go_back("ABC")
+    def test_three_independent_nodes(self):
+        self.upgrade_and_go_back("ABC", *INDEPENDENT)
 
-    def upgrade_and_go_back(self, node_ids):
-        self.nodes = self.enterContext(cluster(node_ids, kind=RedisNode, programs=self.old))
+    def upgrade_and_go_back(self, node_ids, *options):
+        self.nodes = self.enterContext(cluster(node_ids, *options, kind=RedisNode, programs=self.old))
         self.start_writers()
         self.stay()
         for programs, node in itertools.product([self.new, self.old], self.nodes):

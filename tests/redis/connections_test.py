@@ -87,14 +87,14 @@ class FullTest(TlsPairTest):
         self.assertEqual(worker.read(), [b"jobs", b"mail"])
 
         replica.stop()
-        wait_for("the worker's place", lambda: self.connect(primary).call("PING") == "PONG")
+        wait_for("the worker's seat", lambda: self.connect(primary).call("PING") == "PONG")
         replica.start()
         self.assertIs(wait_until_in_sync(*nodes), primary)
         self.assertTrue(Node.is_ready(primary), "/healthz answers")
         self.assertEqual(replica.call("PING"), FULL)
         self.assertEqual({client.call("PING") for client in silent}, {"PONG"})
 
-    def test_only_strangers_lose_their_places(self):
+    def test_only_strangers_lose_their_seats(self):
         self.certify(self.tls)
         nodes = primary, replica = self.start_tls_pair("--memory-bytes-max", "192MiB")
         operator, worker, stranger = self.log_in(primary), self.connect(replica, self.context()), self.connect(replica)
@@ -110,7 +110,7 @@ class FullTest(TlsPairTest):
         self.assertEqual(worker.read(), [b"jobs", b"mail"])
         self.assertEqual({client.call("PING") for client in users}, {"PONG"})
 
-    def test_commands_that_need_no_password_secure_no_place_at_a_replica(self):
+    def test_commands_that_need_no_password_secure_no_seat_at_a_replica(self):
         self.certify(self.tls)
         nodes = _, replica = self.start_tls_pair()
         replica.stop()

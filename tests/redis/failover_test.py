@@ -14,9 +14,8 @@ import time
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import Connection, encode, is_refusal
-from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary,
-                                 wait_until_in_sync)
-from tests.support.nodes import Node, cluster, wait_for, wait_until_converged
+from tests.redis.servers import INDEPENDENT, ServerTest, make_primary, wait_until_in_sync
+from tests.support.nodes import Node, wait_for, wait_until_converged
 
 SLACK_S = 10
 HANG_S = 3.5
@@ -337,45 +336,8 @@ class HangTest(FailoverTest):
         a, b = self.start_hosts("--redis-wait", "forever")
         self.assert_woken_node_waits(a, b)
 
-    def test_two_nodes_that_wake_together_wait_for_the_third(self):
-        a, b, c = nodes = self.enterContext(
-            cluster("ABC", "--enable-faults", "--redis-wait", "forever", kind=RedisNode))
-        self.enterContext(logs_after_failure(*nodes))
-        make_primary(a, nodes)
-        for sleeper in a, b:
-            self.freeze(sleeper)
-        for sleeper in a, b:
-            c.cli("fault", "cut", c.id, sleeper.id, "--one-way")
-        time.sleep(HANG_S)
-        wait_for("C to serve alone", lambda: c.call("SET", "lock", "first") == "OK")
-        c.stop()
-        logs = {sleeper: sleeper.log() for sleeper in (a, b)}
-        for sleeper in a, b:
-            sleeper.thaw()
-        wait_for("A and B to give up on C", lambda: c.id not in a.roles().in_sync or any(
-            "Redis clients wait" in sleeper.log().removeprefix(log) for sleeper, log in logs.items()))
-        self.assertIsNone(a.roles().primary)
-        client = self.send(a, "SET", "lock", "second", "NX")
-        c.start()
-        self.assertIsNone(client.read())
-
 
 class CutTest(FailoverTest):
-    def test_a_node_that_reaches_only_a_replica_is_served_through_it(self):
-        a, b, c = nodes = self.enterContext(cluster("ABC", "--enable-faults", kind=RedisNode))
-        self.enterContext(logs_after_failure(*nodes))
-        make_primary(a, nodes)
-        epoch = a.roles().epoch
-        a.cli("fault", "cut", "A", "C")
-        self.assertIs(wait_until_in_sync(a, b), a)
-        self.wait_until_served(c, "from the drop until the neighbour relays", 5)
-        with Counters(nodes) as counters:
-            self.assert_roles_stay(a, b)
-        self.assert_nothing_lost(counters, c)
-        self.assertEqual((c.roles().primary, a.roles().epoch), ("A", epoch + 1))
-        a.cli("fault", "clear")
-        self.assertIs(wait_until_in_sync(*nodes), a)
-
     def test_both_nodes_serve_while_only_one_can_connect(self):
         a, b = self.start_hosts()
         self.cable.opened_by_b.is_cut = True
@@ -430,8 +392,8 @@ class StopTest(FailoverTest):
         for node in nodes:
             self.assertIn("hands over: it is stopping", node.log())
 
-    def test_the_nodes_are_independent_until_all_have_the_mode(self):
-        a, b = nodes = self.start_hosts(*INDEPENDENT)
+    def test_a_rolling_restart_changes_the_mode_to_primary(self):
+        a, b = nodes = self.start_hosts(*INDEPENDENT, "--redis-wait", f"{QUIET_S}s")
 
         def change_mode(node):
             node.stop()
@@ -439,11 +401,13 @@ class StopTest(FailoverTest):
             node.start()
             wait_until_converged(nodes)
 
+        began_s = time.monotonic()
         change_mode(a)
-        for node, other in (a, b), (b, a):
+        self.assertGreater(time.monotonic() - began_s, QUIET_S)
+        for node, other, mode in (a, b, "REDIS_MODE_PRIMARY"), (b, a, "REDIS_MODE_INDEPENDENT"):
             wait_for("the other mode", lambda node=node: node.redis_status().get("otherModeMembers"))
             status = node.json("status")["redis"]
-            self.assertEqual((status["mode"], status["other_mode_members"]), ("REDIS_MODE_INDEPENDENT", [other.id]))
+            self.assertEqual((status["mode"], status["other_mode_members"]), (mode, [other.id]))
             self.assertEqual(node.call("SET", node.id, 1), "OK")
         change_mode(b)
         wait_until_in_sync(a, b)

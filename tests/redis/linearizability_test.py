@@ -290,17 +290,17 @@ class HistoryTest(unittest.TestCase):
             (kept / name).write_text(text)
         self.fail(f"{result.stdout}{result.stderr}see {kept}")
 
-    def check_cluster(self, node_ids, fault_count):
-        """Each kind of fault hits the primary twice as often as a replica, and hits the primary first."""
+    def check_pair(self, fault_count):
+        """Each kind of fault hits the primary twice as often as the replica, and hits the primary first."""
         events = []
-        with cluster(node_ids, kind=RedisNode) as nodes, logs_after_failure(*nodes):
+        with cluster("AB", kind=RedisNode) as nodes, logs_after_failure(*nodes):
             with Load(nodes) as load:
                 for load.round in range(fault_count):
                     load.wait_for_steps(10)
                     primary = wait_until_in_sync(*nodes)
                     turn, kind = divmod(load.round, len(FAULTS))
-                    replicas = [node for node in nodes if node is not primary]
-                    victim = random.choice(replicas) if turn % 3 == 1 else primary
+                    (replica,) = (node for node in nodes if node is not primary)
+                    victim = replica if turn % 3 == 1 else primary
                     events.append(f"round {load.round} at {time.monotonic_ns()} ns, {time.strftime('%T')}: "
                                   f"{FAULTS[kind].__name__} {victim.id}; the primary is {primary.id}")
                     FAULTS[kind](victim, [node for node in nodes if node is not victim], load)
@@ -309,23 +309,16 @@ class HistoryTest(unittest.TestCase):
             load.read_all_keys()
             counts = collections.Counter(each.words[0] for each in load.history if each.reply)
             del counts["LRANGE"]  # All queues may end empty.
-            print(f"{node_ids}: {fault_count} faults, {len(load.history)} commands, "
+            print(f"{fault_count} faults, {len(load.history)} commands, "
                   f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}")
             self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL", "RPUSH", "LPOP",
                                            "BLPOP", "MULTI", "EVAL", "BALANCES", "ZADD", "ZRANGE", "TAKE"])
             self.assert_verdict(LINEARIZABLE, load.history, nodes, events)
 
-    def check_two_and_three_nodes(self, fault_count):
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            results = {node_ids: pool.submit(self.check_cluster, node_ids, fault_count) for node_ids in ("AB", "ABC")}
-        for node_ids, result in results.items():
-            with self.subTest(node_ids):
-                result.result()
-
 
 class ShortTest(HistoryTest):
-    def test_two_and_three_nodes_are_linearizable(self):
-        self.check_two_and_three_nodes(2 * len(FAULTS))
+    def test_two_nodes_are_linearizable(self):
+        self.check_pair(2 * len(FAULTS))
 
     def test_a_job_is_taken_once_from_a_queue_that_runs_empty(self):
         with cluster("AB", kind=RedisNode) as nodes, JobLoad(nodes) as load:
@@ -340,15 +333,12 @@ class ShortTest(HistoryTest):
         self.assert_verdict(NOT_LINEARIZABLE, [each for each in load.history if each.words[1].startswith("bank")])
 
     def test_each_side_of_a_cut_is_linearizable(self):
-        with cluster("ABC", "--enable-faults", kind=RedisNode) as nodes, logs_after_failure(*nodes):
-            primary = wait_until_in_sync(*nodes)
-            others = [node for node in nodes if node is not primary]
-            for other in others:
-                primary.cli("fault", "cut", primary.id, other.id)
-            for side in [primary], others:
-                wait_until_in_sync(*side)
-            for side in [primary], others:
-                with Load(side) as load:
+        with cluster("AB", "--enable-faults", kind=RedisNode) as nodes, logs_after_failure(*nodes):
+            wait_until_in_sync(*nodes).cli("fault", "cut", "A", "B")
+            for node in nodes:
+                wait_until_in_sync(node)
+            for node in nodes:
+                with Load([node]) as load:
                     load.wait_for_steps(100)
                 load.read_all_keys()
                 self.assert_verdict(LINEARIZABLE, load.history, nodes)
@@ -385,5 +375,5 @@ class ShortTest(HistoryTest):
 
 
 class LongTest(HistoryTest):
-    def test_two_and_three_nodes_are_linearizable(self):
-        self.check_two_and_three_nodes(21 * len(FAULTS))
+    def test_two_nodes_are_linearizable(self):
+        self.check_pair(21 * len(FAULTS))

@@ -1,4 +1,4 @@
-"""What an operator sees of the primary, the hand-over, and the heartbeats between real nodes."""
+"""What an operator sees of the primary, the hand-over, a third node, and the heartbeats between real nodes."""
 
 import contextlib
 import http.client
@@ -8,9 +8,10 @@ import subprocess
 import time
 
 from tests.redis.network import Proxy, Wire
-from tests.redis.resp import encode
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, VERDICTS, Node, cluster, start, wait_for, wait_until_converged
+from tests.redis.resp import encode, is_refusal
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, logs_after_failure, wait_until_in_sync
+from tests.support.nodes import (NOT_SERVED, PROGRAMS, TIMEOUT_S, UNSAFE, VERDICTS, Node, cluster, start, wait_for,
+                                 wait_until_converged, wait_until_equal)
 
 API = "lamppost.kv.v1."
 HEARTBEAT = API + "ReplicationService/Heartbeat"
@@ -62,33 +63,39 @@ class StatusTest(ServerTest):
         start(primary)
         replica.wait_until_ready()
 
-    def test_members_with_different_modes_say_so_once(self):
-        nodes = a, b, c = [self.enterContext(node) for node in
-                           (RedisNode("A"), RedisNode("B", *INDEPENDENT), Node("C"))]
+    def start_mixed_pair(self, b):
+        """Starts A in the mode primary, and B."""
+        nodes = [self.enterContext(node) for node in (RedisNode("A", "--redis-wait", "2s"), b)]
         for node in nodes:
             node.options += ["--peers", ",".join(peer.address for peer in nodes)]
         start(*nodes)
         wait_until_converged(nodes)
-        for node, others in (a, ["B", "C"]), (b, ["A"]):
-            redis = node.json("status")["redis"]
-            self.assertEqual((redis["mode"], redis["other_mode_members"]), ("REDIS_MODE_INDEPENDENT", others))
-            self.assertIn("independent; the mode differs at " + ",".join(others), node.cli("status"))
-            self.assertIn("REDIS_MODE_MISMATCH", failure_of(node, "hand-over", "A"))
-            wait_for("the warning", lambda node=node: node.log().count("--redis-mode") == 1)
-        self.assertNotIn("redis", c.json("status"))
-        self.assertNotIn("redis", c.log().lower())
+        return nodes
 
-    def test_a_node_serves_while_a_member_with_another_mode_is_down(self):
-        nodes = a, _, c = [self.enterContext(node) for node in
-                           (RedisNode("A", "--redis-wait", "1s"), RedisNode("B"), Node("C"))]
-        for node in nodes:
-            node.options += ["--peers", ",".join(peer.address for peer in nodes)]
-        start(*nodes)
-        wait_until_converged(nodes)
-        c.stop()
+    def test_members_with_different_modes_say_so(self):
+        a, b = self.start_mixed_pair(RedisNode("B", *INDEPENDENT))
+        for node, other, mode, summary in ((a, "B", "REDIS_MODE_PRIMARY", "primary A"),
+                                           (b, "A", "REDIS_MODE_INDEPENDENT", "independent")):
+            redis = node.json("status")["redis"]
+            self.assertEqual((redis["mode"], redis["other_mode_members"]), (mode, [other]))
+            self.assertIn(f"{summary}; the mode differs at {other}", node.cli("status"))
+            self.assertIn("different Redis modes", node.cli("health", exit_codes=[UNSAFE]))
+            wait_for("the warning", lambda node=node: "--redis-mode" in node.log())
+        self.assertEqual(b.log().count("--redis-mode"), 1)
+        self.assertIn(b"lamppost_mode:primary", a.call("INFO", "replication"))
+        self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(a, "hand-over", "B"))
+        self.assertIn("REDIS_MODE_MISMATCH", failure_of(b, "hand-over", "A"))
+
+    def test_a_node_serves_alone_beside_a_member_without_a_redis_port(self):
+        a, b = self.start_mixed_pair(Node("B"))
+        self.assertEqual(a.json("status")["redis"]["other_mode_members"], ["B"])
+        self.assertEqual([a.call("SET", "x", 1), a.roles().in_sync], ["OK", {"A"}])
+        self.assertNotIn("redis", b.json("status"))
+        self.assertNotIn("redis", b.log().lower())
+        b.stop()
         a.stop()
         start(a)
-        self.assertEqual(a.call("SET", "x", 1), "OK")
+        self.assertEqual(a.call("INCR", "x"), 2)
 
     def test_a_removed_node_answers_with_an_error(self):
         primary, replica = primary_first(*self.start_pair())
@@ -162,20 +169,116 @@ class StatusTest(ServerTest):
 
 class HandOverTest(ServerTest):
     def test_any_member_finds_the_primary(self):
-        primary, second, third = primary_first(*self.enterContext(cluster("ABC", kind=RedisNode)))
-        primary.call("SET", "x", 1)
-        self.assertRegex(second.cli("hand-over", third.id), f"^OK primary {third.id}, epoch .* in sync .*{primary.id}")
-        self.assertIs(wait_until_in_sync(primary, second, third), third)
-        self.assertEqual(second.call("GET", "x"), b"1")
-        self.assertEqual(third.json("hand-over", third.id)["redis"]["primary"], third.id)
-        self.assertIn("MEMBER_UNKNOWN", failure_of(third, "hand-over", "D"))
-        second.stop()
-        self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(third, "hand-over", second.id))
+        first, second = primary_first(*self.start_pair())
+        first.call("SET", "x", 1)
+        self.assertRegex(second.cli("hand-over", second.id), f"^OK primary {second.id}, epoch .* in sync .*{first.id}")
+        self.assertIs(wait_until_in_sync(first, second), second)
+        self.assertEqual(first.call("GET", "x"), b"1")
+        self.assertEqual(second.json("hand-over", second.id)["redis"]["primary"], second.id)
+        self.assertIn("MEMBER_UNKNOWN", failure_of(second, "hand-over", "D"))
+        first.stop()
+        self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(second, "hand-over", first.id))
 
     def test_a_stopped_primary_leaves_a_successor(self):
         primary, replica = primary_first(*self.start_pair())
         primary.stop()
         self.assertEqual(replica.roles().primary, replica.id)
+
+
+class ThirdNodeTest(ServerTest):
+    BOTH_CHOICES = "one or two nodes.*--redis-mode independent"
+
+    def assert_start_is_refused(self, node):
+        node.start()
+        self.assertNotEqual(node.process.wait(TIMEOUT_S), 0)
+        node.process = None
+        self.assertRegex(node.log().splitlines()[-1], self.BOTH_CHOICES)
+
+    def start_three_in_the_mode_primary(self):
+        """Each node has written its id while the nodes were independent."""
+        nodes = self.enterContext(cluster("ABC", *INDEPENDENT, kind=RedisNode))
+        self.enterContext(logs_after_failure(*nodes))
+        for node in nodes:
+            self.assertEqual(node.call("SET", node.id, 1), "OK")
+        wait_until_converged(nodes)
+        for node in nodes:
+            node.stop()
+            node.options[node.options.index("independent")] = "primary"
+            node.start()
+        for node in nodes:
+            wait_for("the refusal", lambda node=node: is_refusal(node.call("SET", "refused", 1)))
+            self.assert_error(node.call("GET", "A"), "LOADING .*lamppost member remove.*--redis-mode independent")
+        return nodes
+
+    def test_a_new_node_with_two_other_peers_does_not_start(self):
+        for own_entries in 0, 1:
+            node = self.enterContext(RedisNode("A"))
+            node.options += ["--peers", ",".join([node.address] * own_entries + ["127.0.0.1:1", "127.0.0.1:2"])]
+            self.assert_start_is_refused(node)
+            self.assertFalse(node.data.exists())
+
+    def test_a_node_of_a_pair_does_not_restart_with_a_third_peer(self):
+        primary, replica = primary_first(*self.start_pair())
+        replica.stop()
+        peers = replica.options[-1]
+        replica.options[-1] += ",127.0.0.1:1"
+        self.assert_start_is_refused(replica)
+        self.assertEqual(primary.call("SET", "x", 1), "OK")
+        replica.options[-1] = peers
+        start(replica)
+        wait_until_in_sync(primary, replica)
+
+    def test_a_third_member_is_added_only_if_no_node_has_the_mode_primary(self):
+        for with_primary in "A", "B", "C", None:
+            with self.subTest(with_primary), contextlib.ExitStack() as stack:
+                a, b, c = [stack.enter_context(RedisNode(each, *(() if each == with_primary else INDEPENDENT)))
+                           for each in "ABC"]
+                for node, peer in (a, b), (b, a), (c, a):
+                    node.options += ["--peers", peer.address]
+                    node.start()
+                wait_for("A to hear B", lambda: any(peer.get("versionVector") for peer in
+                                                    a.post(API + "KvService/Status")["peers"]))
+                wait_for("C to listen", c.redis_status)
+                if with_primary:
+                    self.assertRegex(failure_of(a, "member", "add", c.address),
+                                     f"cannot add C: {with_primary} has .*{self.BOTH_CHOICES}")
+                    self.assertEqual([each["node_id"] for each in a.json("member", "list")["members"]], ["A", "B"])
+                else:
+                    a.cli("member", "add", c.address)
+                    wait_until_converged([a, b, c])
+
+    def test_a_single_node_gets_its_peer_with_member_add(self):
+        a = self.start_node()
+        a.call("SET", "x", 1)
+        b = self.launch(RedisNode("B", "--peers", a.address))
+        wait_for("B to listen", b.redis_status)
+        a.cli("member", "add", b.address)
+        wait_until_in_sync(a, b)
+        self.assertEqual(b.own_value("x"), "1")
+
+    def test_three_members_serve_again_as_two(self):
+        a, b, c = self.start_three_in_the_mode_primary()
+        self.assertRegex(a.cli("health", exit_codes=[NOT_SERVED]), "(?s)more than the two members.*member remove")
+        c.cli("put", "late", 1, "--replicas", 3)
+        c.stop()
+        a.cli("member", "remove", "C", "--yes")
+        wait_until_in_sync(a, b)
+        self.assertEqual(b.call("MGET", "A", "B", "C", "late", "refused"), [b"1"] * 4 + [None])
+        for node in a, b:  # Their --peers still list C.
+            node.stop()
+            start(node)
+            wait_until_in_sync(a, b)
+        a.cli("health", "--wait", "30s")
+
+    def test_three_members_serve_again_as_independent_nodes(self):
+        nodes = self.start_three_in_the_mode_primary()
+        for node in nodes:
+            node.stop()
+            node.options[node.options.index("primary")] = "independent"
+            node.start()
+            wait_for(f"{node.id} to serve", lambda node=node: node.call("INCR", node.id) == 2)
+        wait_until_equal(*nodes)
+        self.assertEqual(nodes[0].call("MGET", "A", "B", "C"), [b"2"] * 3)
 
 
 class HeartbeatTest(ServerTest):

@@ -162,28 +162,23 @@ class TunnelTest(ClusterTest):
         self.assertEqual(primary.call("PING"), "PONG")
 
     def test_forged_preambles_are_refused(self):
-        primary, replica, third = self.start_cluster("ABC")
+        primary, replica = self.start_cluster("AB")
         valid = preamble(replica.id, primary.id)
         self.assertNotIn(b"192.0.2.1", self.open_tunnel(primary, valid).call("CLIENT", "INFO"))
         for forged in [preamble("X", primary.id), preamble("", primary.id), preamble(primary.id, primary.id),
-                       preamble(replica.id, third.id), preamble(replica.id, primary.id, cluster="other"),
+                       preamble(replica.id, "X"), preamble(replica.id, primary.id, cluster="other"),
                        preamble(replica.id, primary.id, cluster_id=1), preamble(replica.id, primary.id, cluster_id="x"),
                        preamble(replica.id, primary.id, hops=3), preamble(replica.id, primary.id, client="a b"),
                        valid.replace(b" 2\n", b" 1\n"), valid[:20] + b"\0", valid[:-1] + b"x" * MIB]:
             self.assertIsNone(self.open_tunnel(primary, forged), forged[:100])
+        self.assertIsNone(self.open_tunnel(replica, preamble(primary.id, replica.id)))
 
-        relayed = self.open_tunnel(replica, preamble(third.id, replica.id))
-        self.assertEqual(info(relayed, "lamppost")["node_id"], primary.id)
-        self.assertIsNone(self.open_tunnel(replica, preamble(third.id, replica.id, hops=2)))
-
-    def test_a_tunnel_through_another_replica_carries_one_client_after_the_other(self):
-        _, replica, third = self.start_cluster("ABC")
-        tunnel, addresses = self.open_tunnel(replica, preamble(third.id, replica.id)), set()
+    def test_a_tunnel_carries_one_client_after_the_other(self):
+        primary, replica = self.start_cluster("AB")
+        tunnel = self.open_tunnel(primary, preamble(replica.id, primary.id))
         for number in range(1, 21):
             self.assertEqual([tunnel.call("INCR", "n"), tunnel.call("SELECT", 1)], [number, "OK"])
-            addresses.add(tunnel.call("CLIENT", "INFO").split()[1])
-            self.assertTrue(tunnel.change_client(preamble(third.id, replica.id)))
-        self.assertLess(len(addresses), 10)
+            self.assertTrue(tunnel.change_client(preamble(replica.id, primary.id)))
 
 
 class HeldOutputTest(ClusterTest):

@@ -432,7 +432,6 @@ class SetUpTest(WitnessTest):
         peer, witness = ["--peers", "127.0.0.1:1"], ["--redis-witness", "127.0.0.1:2"]
         node = self.enterContext(RedisNode("A"))
         for options, error in [(witness, "needs exactly two members"),
-                               ([*witness, "--peers", "a:1,b:1,c:1"], "needs exactly two members"),
                                ([*peer, "--redis-witness", peer[1]], "is one of --peers"),
                                ([*peer, "--redis-witness", node.address], "is this node"),
                                ([*peer, *witness, *INDEPENDENT], "--redis-mode independent"),
@@ -504,21 +503,25 @@ class SetUpTest(WitnessTest):
         c = self.launch(DataNode(w.place, "C", "--peers", f"{a.url},{b.url}"))
         wait_for("C to listen", c.roles)
         answer = a.post("lamppost.kv.v1.AdminService/AddMember", address=c.url)
-        self.assertIn("needs exactly two members", answer["message"])
+        self.assertIn("one or two nodes", answer["message"])
         self.assert_after_recovery(a)
 
     def test_three_members_do_not_serve_with_a_witness(self):
         a, b, w = self.start_hosts(has_witness=False)
-        c = self.launch(DataNode(w.place, "C", "--peers", f"{a.url},{b.url}"))
+        for node in a, b:
+            node.options += INDEPENDENT
+            restart(node)
+        c = self.launch(DataNode(w.place, "C", *INDEPENDENT, "--peers", f"{a.url},{b.url}"))
         wait_for("C to listen", c.roles)
         a.cli("member", "add", c.url)
-        wait_until_in_sync(a, b, c)
+        wait_until_converged([a, b, c])
         for node in c, b, a:
             node.stop()
         for node in a, b:
+            del node.options[-len(INDEPENDENT):]
             node.witness_url = w.url
             node.start()
-        self.wait_until_refused(a, "needs exactly two members")
+        self.wait_until_refused(a, "lamppost member remove")
         a.cli("member", "remove", "--yes", "--force", "C")
         self.assert_after_recovery()
 
