@@ -10,9 +10,9 @@ import os
 import random
 import time
 
-from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, make_primary
+from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
 from tests.support.disk import Disk
-from tests.support.nodes import FunctionServer, Node, start, wait_for, wait_until_converged
+from tests.support.nodes import TIMEOUT_S, FunctionServer, Node, start, wait_for, wait_until_converged
 
 KV = "lamppost.kv.v1.KvService/"
 WRITES = 5
@@ -78,6 +78,56 @@ class RedisTest(PowerFailureTest):
     def test_a_reply_waits_for_the_disk_of_the_replica(self):
         node, peer = self.start_nodes(RedisNode)
         self.check(node, peer, primary=peer)
+
+
+class UnflushedTailTest(ServerTest):
+    """Both nodes lose the bytes without an fsync, but their machines keep running."""
+
+    def check(self, fault, *options):
+        disks = [Disk(self.folder()) for _ in range(2)]
+        nodes = [self.enterContext(RedisNode(node_id, *options, environment=disk.environment))
+                 for node_id, disk in zip("AB", disks)]
+        for node, peer in nodes, reversed(nodes):
+            node.options += ["--peers", peer.address]
+        self.enterContext(logs_after_failure(*nodes))
+        start(*nodes)
+        primary = wait_until_in_sync(*nodes)
+        primary.call("SET", "earlier", 1)
+        client = self.connect(primary)
+        client.call("PING")
+        fault(disks, nodes, lambda: client.send(b"SET unflushed 1\r\n"))
+        for node, disk in zip(nodes, disks):
+            disk.discard_unflushed(path for path in node.data.iterdir() if path.name != "LOG_END")
+        start(*nodes)
+        wait_until_in_sync(*nodes)
+        for node in nodes:
+            self.assertNotIn("damaged", node.log())
+        return primary
+
+    @staticmethod
+    def fail_fsyncs(disks, nodes, write):
+        with disks[0].failing(), disks[1].failing():
+            write()
+            for node in nodes:
+                node.process.wait(TIMEOUT_S)
+
+    @staticmethod
+    def kill_during_fsyncs(disks, nodes, write):
+        with disks[0].held(), disks[1].held():
+            write()
+            for disk in disks:
+                disk.wait_for_fsync()
+            for node in nodes:
+                node.kill()
+
+    def test_the_pair_serves_again_after_failed_fsyncs(self):
+        self.assertEqual(self.check(self.fail_fsyncs).call("GET", "earlier"), b"1")
+
+    def test_the_pair_serves_again_after_failed_fsyncs_with_interval(self):
+        self.check(self.fail_fsyncs, "--durability", "interval")
+
+    def test_the_pair_serves_again_after_unfinished_fsyncs(self):
+        self.assertEqual(self.check(self.kill_during_fsyncs).call("GET", "earlier"), b"1")
 
 
 class GrpcTest(PowerFailureTest):

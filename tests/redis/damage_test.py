@@ -1,18 +1,27 @@
-"""A node passes on all readable writes that its peers lack before it sets its damaged store aside."""
+"""A node sets its damaged store aside only if its peer has all acknowledged Redis writes. Otherwise it keeps the store,
+and names the commands that rescue them.
+"""
 
 import concurrent.futures
 import contextlib
+import json
+import os
 import random
+import re
 import shutil
+import subprocess
 import threading
 
-from tests.redis.resp import Connection, Error
-from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
-from tests.support.nodes import cluster, start, wait_for, wait_until_converged
+from tests.redis.resp import Connection, Error, is_refusal
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
+from tests.redis.three_hosts import three_hosts, wait_until_protected
+from tests.support.nodes import PROGRAMS, cluster, start, wait_for, wait_until_converged
 
+OPTIONS = "--scrub-interval", "1s", "--enable-faults"
 KEYS = 300
 VALUES_IN_A_BLOCK = 5
 KEEPS_STORE = "keeps its damaged store"
+OWES_WRITES = "keeps its damaged store and does not serve"
 SET_ASIDE = "a damaged store was set aside"
 
 
@@ -47,13 +56,32 @@ def wait_for_log(node, text):
     wait_for(f"{node.id} to log: {text}", lambda: text in node.log())
 
 
+def is_closed(node):
+    with contextlib.suppress(ConnectionRefusedError), Connection(node.redis_port, host=node.host):
+        return False
+    return True
+
+
+def lines_of(path):
+    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+
+
+def truncate_log(node, text):
+    log = max(node.data.glob("0*.log"))
+    os.truncate(log, log.read_bytes().index(text))
+
+
 class DamageTest(ServerTest):
-    def start_cluster(self, node_ids="AB"):
-        nodes = self.enterContext(cluster(node_ids, "--scrub-interval", "1s", "--enable-faults", kind=RedisNode))
+    def start_cluster(self, *options):
+        nodes = self.enterContext(cluster("AB", *OPTIONS, *options, kind=RedisNode))
+        self.enterContext(logs_after_failure(*nodes))
         make_primary(nodes[0], nodes)
-        self.fill(nodes[0], "old")
-        nodes[0].call("MSET", "orders", 1, "deleted", 1)
+        self.write_old(nodes[0])
         return nodes
+
+    def write_old(self, node):
+        self.fill(node, "old")
+        node.call("MSET", "orders", 1, "deleted", 1)
 
     def fill(self, node, prefix):
         self.connect(node).pipeline(*(("SET", name, value_of(name)) for name in names(prefix)))
@@ -70,7 +98,7 @@ class DamageTest(ServerTest):
 
     def assert_later_writes(self, node):
         """A node may close the connection or answer with an error, but never with older data."""
-        with contextlib.suppress(ConnectionError), Connection(node.redis_port) as connection:
+        with contextlib.suppress(ConnectionError), Connection(node.redis_port, host=node.host) as connection:
             replies = connection.pipeline("GET orders", "LRANGE jobs 0 -1", "GET deleted")
             if not any(isinstance(reply, Error) for reply in replies):
                 self.assertEqual(replies, [b"2", [b"b", b"c"], None])
@@ -86,7 +114,7 @@ class DamageTest(ServerTest):
             while not has_healed.wait(0.02):
                 self.assert_later_writes(node)
 
-        with logs_after_failure(*nodes), concurrent.futures.ThreadPoolExecutor() as pool:
+        with concurrent.futures.ThreadPoolExecutor() as pool:
             readers = [pool.submit(read, node) for node in nodes]
             try:
                 yield
@@ -98,15 +126,39 @@ class DamageTest(ServerTest):
         for reader in readers:
             reader.result()
         self.assertTrue(self.assert_later_writes(nodes[0]))
-        self.assertFalse((nodes[0].data / "extract").exists())
+
+    def run_named_commands(self, node):
+        """Stops the node, and runs the latest commands of its log. Returns the folder with their files."""
+        self.assertRaises(ConnectionError, node.call, "PING")
+        node.stop()
+        self.assertEqual(list(node.data.glob("damaged-*")), [])
+        folder = self.folder()
+        subprocess.run(re.findall(r'run="(.*?)"', node.log())[-1], shell=True, check=True, cwd=folder,
+                       env={**os.environ, "PATH": os.path.dirname(PROGRAMS.cli)}, stdout=subprocess.DEVNULL)
+        return folder
+
+    def rescue(self, node, peer):
+        """Does what the log of the node says, and applies the doubtful deletions. Returns the other doubtful lines."""
+        wait_for_log(node, OWES_WRITES)
+        doubtful = lines_of(self.run_named_commands(node) / "rescued.jsonl.doubtful")
+        deletions = [line for line in doubtful if line.get("event") == "delete"]
+        peer.cli("write", "-", stdin="".join(json.dumps(line) + "\n" for line in deletions))
+        node.cut_power()
+        node.data.rename(node.folder / "moved")
+        node.start()
+        wait_until_in_sync(node, peer)
+        wait_until_converged([node, peer])
+        return [line for line in doubtful if line not in deletions]
 
     def assert_lost(self, node, prefix, blocks):
         values = node.call("MGET", *names(prefix))
         lost = [name for name, value in zip(names(prefix), values) if value != value_of(name)]
         self.assertLessEqual(len(lost), blocks * VALUES_IN_A_BLOCK, lost)
 
+
+class WithoutWitnessTest(DamageTest):
     def test_bad_blocks_cost_only_their_own_values_and_elements(self):
-        a, b = self.start_cluster()
+        a, b = self.start_cluster("--redis-wait", "forever")
         b.stop()
         self.fill(a, "new")
         self.connect(a).pipeline(*(("HSET", "zone", name, value_of(name)) for name in names("field")))
@@ -116,34 +168,46 @@ class DamageTest(ServerTest):
         start(a)
         wait_for_log(a, KEEPS_STORE)
         self.write_later(a)
-        with self.healing(a, b):
-            b.start()
+        b.start()
+        self.assertEqual(self.rescue(a, b), [])
+        self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "old", blocks=0)
         self.assert_lost(a, "new", blocks=2)
         self.assertGreaterEqual(a.call("HLEN", "zone"), KEYS - VALUES_IN_A_BLOCK)
         self.assertEqual(len(a.call("HKEYS", "zone")), a.call("HLEN", "zone"))
 
-    def test_a_lost_header_costs_at_most_its_collection(self):
-        a, b = self.start_cluster()
-        a.call("RPUSH", "new100-known", "a")
+    def test_a_peer_that_serves_after_its_wait_costs_no_write(self):
+        a, b = self.start_cluster("--redis-wait", "4s")
         b.stop()
-        self.fill(a, "new")
-        self.connect(a).pipeline("RPUSH new100-known b", "RPUSH new100-unknown a b")
-        self.stop_with_table(a)
-        for name in "new100", "new101":  # Both headers lie between these keys.
-            damage_value(a, name)
-        start(a)
         self.write_later(a)
         a.kill()
-        with self.healing(a, b):
-            b.start()
-            a.start()
-        self.assert_lost(a, "new", blocks=2)
-        self.assertEqual(a.call("LRANGE", "new100-known", 0, -1), [b"a", b"b"])
-        self.assertEqual(a.call("EXISTS", "new100-unknown"), 0)
+        (a.data / "CURRENT").unlink()
+        start(b)
+        self.assertEqual(b.call("INCRBY", "orders", 10), 11)
+        a.start()
+        self.assertEqual([(line["key"], line["value"]) for line in self.rescue(a, b)], [("orders", "2")])
+        self.assertEqual(self.connect(a).pipeline("GET orders", "LRANGE jobs 0 -1", "GET deleted"),
+                         [b"11", [b"b", b"c"], None])
+
+    def test_writes_count_although_the_damage_has_destroyed_the_state_that_records_them(self):
+        a, b = self.start_cluster("--redis-wait", "4s")
+        b.stop()
+        self.stop_with_table(a)
+        start(a)
+        self.fill(a, "new")
+        older_tables = set(a.data.glob("*.sst"))
+        self.stop_with_table(a)
+        [table] = set(a.data.glob("*.sst")) - older_tables
+        os.truncate(table, table.read_bytes().index(value_of("new200")))  # The state follows the data.
+        for log in a.data.glob("0*.log"):
+            log.unlink()
+        start(b)
+        a.start()
+        rescued = {line["key"] for line in self.rescue(a, b)} | {key.decode() for key in a.call("KEYS", "new*")}
+        self.assertLessEqual(set(names("new")[:200 - VALUES_IN_A_BLOCK]), rescued)
 
     def test_a_bad_block_in_the_log_of_keys_costs_nothing_although_the_store_does_not_open(self):
-        a, b = self.start_cluster()
+        a, b = self.start_cluster("--redis-wait", "forever")
         b.stop()
         self.fill(a, "new")
         key = value_of("key").hex()[:40]
@@ -154,8 +218,9 @@ class DamageTest(ServerTest):
         damage(a, key[10:].encode(), which=slice(1, 2))  # The log follows the data.
         a.start()
         wait_for_log(a, "cannot start")
-        with self.healing(a, b):
-            b.start()
+        b.start()
+        self.assertEqual(self.rescue(a, b), [])
+        self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "new", blocks=0)
 
     def test_a_bad_block_in_an_index_costs_nothing_and_does_not_end_the_node(self):
@@ -175,7 +240,7 @@ class DamageTest(ServerTest):
             b.start()
         self.assertIn(len(a.call("HKEYS", "zone")), [0] if is_acknowledged else [0, KEYS])
 
-    def test_a_peer_with_an_empty_disk_gets_all_readable_keys(self):
+    def test_all_readable_keys_are_rescued_if_the_peer_has_an_empty_disk(self):
         a, b = self.start_cluster()
         b.stop()
         b.cut_power()
@@ -185,30 +250,73 @@ class DamageTest(ServerTest):
         damage_value(a, "old100")
         start(a)
         self.write_later(a)
-        with self.healing(a, b):
-            b.start()
+        b.start()
+        wait_for("A to close its ports", lambda: is_closed(a))
+        folder = self.run_named_commands(a)
+        for node in a, b:
+            node.cut_power()
+            shutil.rmtree(node.data)
+        start(a, b)
+        a.cli("load", folder / "rescued.jsonl")
+        wait_until_converged([a, b])
+        self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "old", blocks=1)
 
-    def test_no_peer_misses_an_unreadable_value_that_an_absent_member_has(self):
-        a, b, c = self.start_cluster("ABC")
-        b.stop()
-        self.fill(a, "new")
-        c.stop()
+    def test_unreadable_grpc_writes_do_not_keep_the_store(self):
+        a, b = self.start_cluster()
         self.write_later(a)
-        a.kill()
-        damage_value(a, "new100", files="*.log")
-        b.options += ["--redis-wait", "forever"]
-        with self.healing(a, b, c):
-            b.start()
-            wait_for("B to answer", b.redis_status)
+        b.stop()
+        for name in names("grpc"):
+            a.post("lamppost.kv.v1.KvService/Put", key=name, value={"text": value_of(name).hex()})
+        self.stop_with_table(a)
+        damage(a, value_of("grpc100").hex()[500:540].encode())
+        with self.healing(a, b):
             a.start()
-            wait_for_log(a, "start or remove that member")
-            wait_for_log(b, "elections wait for its writes")
-            c.start()
-        self.assert_lost(b, "new", blocks=0)
-        self.assertNotIn("different data", b.log() + c.log())
+            b.start()
+        self.assertIn("lamppost rescue", a.cli("health"))
+        self.assertEqual(a.metric("lamppost_kv_damaged_stores"), 1)
+        wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
+        a.cli("rescue", a.data / "damaged-1", a.folder / "rescued")
+        a.cli("load", a.folder / "rescued")
+        self.assertGreaterEqual(len(a.call("KEYS", "grpc*")), KEYS - VALUES_IN_A_BLOCK)
 
-    def test_a_deposed_primary_passes_on_no_unconfirmed_write(self):
+    def test_a_replica_with_a_truncated_log_replaces_its_store(self):
+        a, b = self.start_cluster()
+        self.write_later(a)
+        b.kill()
+        truncate_log(b, b"jobs")
+        with self.healing(b, a):
+            b.start()
+
+    def test_a_replica_keeps_the_writes_that_the_backup_of_its_primary_lacks(self):
+        a, b = self.start_cluster("--redis-wait", "forever")
+        a.stop()
+        shutil.copytree(a.data, a.folder / "backup")
+        start(a)
+        make_primary(a, [a, b])
+        self.write_later(a)
+        for node in a, b:
+            node.freeze()
+        for node in a, b:
+            node.cut_power()
+        shutil.rmtree(a.data)
+        (a.folder / "backup").rename(a.data)
+        (b.data / "CURRENT").unlink()
+        a.start()
+        b.start()
+        wait_for_log(b, "it lacks writes of the damaged store")
+        self.assertIn("jobs", [line["key"] for line in self.rescue(b, a)] + [key.decode() for key in a.call("KEYS", "j*")])
+
+    def test_a_node_of_another_cluster_with_the_same_names_does_not_vouch(self):
+        (a, _), (_, stranger) = (self.enterContext(cluster("AB", *INDEPENDENT, kind=RedisNode)) for _ in range(2))
+        a.kill()
+        (a.data / "CURRENT").unlink()
+        (a.data / "PEERS").unlink()
+        a.options[a.options.index("--peers") + 1] = stranger.address
+        a.start()
+        wait_for_log(a, "it belongs to the cluster with the id")
+
+    def test_the_unconfirmed_writes_of_a_deposed_primary_are_doubtful(self):
         a, b = self.start_cluster()
         self.write_later(a)
         client = self.connect(a)
@@ -221,4 +329,57 @@ class DamageTest(ServerTest):
         (a.data / "CURRENT").unlink()
         with self.healing(a, b):
             a.start()
-        self.assertIn("undoes its unacknowledged writes", a.log())
+        wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
+        for name, options in ("lacked", []), ("all", ["--all"]):
+            a.cli("rescue", *options, a.data / "damaged-1", a.folder / name)
+            keys, doubtful = ({line["key"] for line in lines_of(a.folder / (name + suffix))}
+                              for suffix in ("", ".doubtful"))
+            self.assertLessEqual({"jobs", "orders"}, doubtful - keys)
+            self.assertEqual("old000" in keys, name == "all")
+
+
+class WithWitnessTest(DamageTest):
+    def start_hosts(self):
+        a, b, _, _ = self.enterContext(three_hosts(*OPTIONS))
+        self.write_old(a)
+        return a, b
+
+    def assert_refuses(self, node):
+        reply = node.call("GET", "orders")
+        self.assertTrue(is_refusal(reply), reply)
+
+    def test_no_client_gets_older_data_while_the_writes_are_rescued(self):
+        a, b = self.start_hosts()
+        b.stop()
+        self.fill(a, "new")
+        self.write_later(a)
+        self.stop_with_table(a)
+        damage_value(a, "new100")
+        start(a)
+        b.start()
+        wait_for_log(a, OWES_WRITES)
+        self.assert_refuses(b)
+        self.assertEqual(self.rescue(a, b), [])
+        wait_until_protected(a, b)
+        self.assertTrue(self.assert_later_writes(a))
+        self.assert_lost(a, "new", blocks=1)
+
+    def test_the_peer_does_not_serve_without_writes_that_a_truncated_log_has_lost(self):
+        a, b = self.start_hosts()
+        b.stop()
+        self.write_later(a)
+        a.kill()
+        truncate_log(a, b"jobs")
+        a.start()
+        b.start()
+        wait_for_log(a, "may lack writes that the damage has destroyed")
+        self.assert_refuses(b)
+
+    def test_a_primary_with_a_truncated_log_replaces_its_store_once_its_peer_serves(self):
+        a, b = self.start_hosts()
+        self.write_later(a)
+        a.kill()
+        truncate_log(a, b"jobs")
+        with self.healing(a, b):
+            a.start()
+        wait_until_protected(a, b)
