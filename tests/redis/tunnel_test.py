@@ -28,8 +28,8 @@ def is_silent(*clients):
     return not select.select([client.socket for client in clients], [], [], SILENCE_S)[0]
 
 
-def preamble(sender, receiver, cluster="lamppost", cluster_id=0, hops=1, client="ipv4:192.0.2.1:1", certificates=""):
-    lines = ["LAMPPOST-TUNNEL 2", cluster, cluster_id, sender, receiver, hops, client, certificates]
+def preamble(sender, receiver, cluster="lamppost", cluster_id=0, client="ipv4:192.0.2.1:1", certificates=""):
+    lines = ["LAMPPOST-TUNNEL 2", cluster, cluster_id, sender, receiver, client, certificates]
     return "\n".join(map(str, lines)).encode() + b"\0"
 
 
@@ -168,7 +168,7 @@ class TunnelTest(ClusterTest):
         for forged in [preamble("X", primary.id), preamble("", primary.id), preamble(primary.id, primary.id),
                        preamble(replica.id, "X"), preamble(replica.id, primary.id, cluster="other"),
                        preamble(replica.id, primary.id, cluster_id=1), preamble(replica.id, primary.id, cluster_id="x"),
-                       preamble(replica.id, primary.id, hops=3), preamble(replica.id, primary.id, client="a b"),
+                       preamble(replica.id, primary.id, client="a b"),
                        valid.replace(b" 2\n", b" 1\n"), valid[:20] + b"\0", valid[:-1] + b"x" * MIB]:
             self.assertIsNone(self.open_tunnel(primary, forged), forged[:100])
         self.assertIsNone(self.open_tunnel(replica, preamble(primary.id, replica.id)))

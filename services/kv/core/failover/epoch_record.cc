@@ -12,14 +12,14 @@ std::string EncodeEpochRecord(const EpochRecord& record) {
   PutVarint(record.epoch.in_sync.size(), &out);
   for (const Origin& member : record.epoch.in_sync) PutOrigin(member, &out);
   if (!record.epoch.in_sync.empty()) PutOrigin(record.epoch.primary, &out);
-  if (record.claims > 0 || record.witness) PutVarint(record.claims, &out);
-  if (!record.witness) return out;
-  PutString(record.witness->url, &out);
-  PutVarint(record.witness->store, &out);
-  PutVarint(record.witness->durability == Durability::kSync, &out);
-  PutVarint(record.witness->is_forced, &out);
-  PutVarint(record.witness->primary_timeout_ms, &out);
-  if (!record.witness->writer.node_id.empty()) PutOrigin(record.witness->writer, &out);
+  PutVarint(record.claims, &out);
+  PutString(record.witness_url, &out);
+  PutVarint(record.store, &out);
+  PutVarint(record.durability == Durability::kSync, &out);
+  PutVarint(record.is_forced, &out);
+  PutVarint(record.primary_timeout_ms, &out);
+  PutOrigin(record.writer, &out);
+  PutVersionVector(record.accepted_parts, &out);
   return out;
 }
 
@@ -35,14 +35,14 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   if (!record.epoch.in_sync.empty()) record.epoch.primary = decoder.GetOrigin();
   if (!decoder.Done()) record.claims = decoder.Varint();
   if (!decoder.Done()) {
-    EpochRecord::WithWitness& witness = record.witness.emplace(EpochRecord::WithWitness{});
-    witness.url = std::string(decoder.StringView());
-    witness.store = decoder.Varint();
-    witness.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
-    witness.is_forced = decoder.Varint() != 0;
-    witness.primary_timeout_ms = decoder.Varint();
-    if (!decoder.Done()) witness.writer = decoder.GetOrigin();
+    record.witness_url = std::string(decoder.StringView());
+    record.store = decoder.Varint();
+    record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
+    record.is_forced = decoder.Varint() != 0;
+    record.primary_timeout_ms = decoder.Varint();
   }
+  record.writer = decoder.Done() ? record.epoch.primary : decoder.GetOrigin();
+  if (!decoder.Done()) record.accepted_parts = GetVersionVector(&decoder);
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

@@ -5,7 +5,6 @@
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_
 
 #include <cstdint>
-#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -16,23 +15,25 @@
 namespace lamppost::kv {
 
 struct EpochRecord {
-  struct WithWitness {
-    std::string url;  // These two as in WitnessState.
-    uint64_t store = 0;
-    Durability durability = Durability::kSync;  // Of the process that has written the record.
-    bool is_forced = false;                     // See Failover::Force.
-    Origin writer;                              // Of the writes in the undo log.
-    // That of the node's latest primary. It bounds a lease that the node has given before its restart.
-    uint64_t primary_timeout_ms = 0;
-  };
-
   // These three as in ElectionState.
   uint64_t fence = 1;
   uint64_t claims = 0;
   Epoch epoch;
-  std::optional<WithWitness> witness = {};
+  // These two as in WitnessState.
+  std::string witness_url;
+  uint64_t store = 0;
+  Durability durability = Durability::kSync;  // Of the process that has written the record.
+  bool is_forced = false;                     // See Failover::Force.
+  // That of the node's latest primary. It bounds a lease that the node has given before its restart.
+  uint64_t primary_timeout_ms = 0;
+  Origin writer;  // Of the writes in the undo log.
+  // The parts of unfinished catch-ups that the node had while it was in sync, as in DataState::received.
+  VersionVector accepted_parts;
+
+  friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };
 
+// REQUIRES: the writer has a node id.
 std::string EncodeEpochRecord(const EpochRecord& record);
 // Returns the default if the store has none. DATA_LOSS: the record is damaged.
 absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store);

@@ -1,10 +1,12 @@
-// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real; the test speaks for B and
-// C.
+// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real, and has no witness; the test
+// speaks for B.
 #include "services/kv/core/failover/failover.h"
 
 #include <memory>
+#include <optional>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/replica_fixture.h"
@@ -12,32 +14,37 @@
 namespace lamppost::kv {
 namespace {
 
-constexpr testing::NodeIndex kA = 0, kB = 1, kC = 2;
+constexpr testing::NodeIndex kA = 0, kB = 1;
+constexpr FailoverOptions kTimes;
 
 class FailoverTest : public ::testing::Test {
  protected:
-  FailoverTest() : cluster_(testing::FullMesh({"A", "B", "C"}), {}, &recorder_) {
-    for (const testing::NodeIndex node : {kA, kB, kC}) {
+  explicit FailoverTest(const std::vector<std::string>& node_ids = {"A", "B"})
+      : cluster_(testing::FullMesh(node_ids), {}, &recorder_) {
+    for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
       cluster_.Run(node, [](Replica* replica) { replica->SetFence(1); });
     }
     Replicate(5000);
-    cluster_.Run(kA,
-                 [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
+    Open();
+  }
+
+  // Starts A's state machine from what it has stored.
+  void Open() {
+    cluster_.Run(kA, [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
   }
 
   void Replicate(uint64_t duration_ms) {
     for (int round = 0; round < 20; ++round) {
-      for (const testing::Packet& packet : std::exchange(cluster_.wire(), {}))
-        cluster_.Receive(packet.to, {packet});
+      for (const testing::Packet& packet : std::exchange(cluster_.wire(), {})) cluster_.Receive(packet.to, {packet});
       cluster_.Advance(duration_ms / 20);
-      for (const testing::NodeIndex node : {kA, kB, kC}) cluster_.RunUntilIdle(node);
+      for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) cluster_.RunUntilIdle(node);
     }
   }
 
   Origin OriginOf(testing::NodeIndex node) const { return cluster_.replica(node).me(); }
   Epoch EpochOf(uint64_t number, testing::NodeIndex primary) const {
-    return {number, OriginOf(primary), {OriginOf(kA), OriginOf(kB), OriginOf(kC)}};
+    return {number, OriginOf(primary), {OriginOf(kA), OriginOf(kB)}};
   }
   // Returns the state of a node that knows `epoch_`.
   ElectionState StateOf(Role role, Origin leader, uint64_t fence) const {
@@ -50,204 +57,229 @@ class FailoverTest : public ::testing::Test {
     state.is_in_sync = epoch_.number > 0;
     return state;
   }
+  ElectionState ReplicaB() const { return StateOf(Role::kReplica, OriginOf(kA), 2); }
+  ElectionState PrimaryB() const { return StateOf(Role::kPrimary, OriginOf(kB), 2); }
 
-  // Gives A three heartbeats of each peer. The peers receive no writes.
-  void Hear(const ElectionState& of_b, const ElectionState& of_c) {
+  void Step(const std::optional<Heartbeat>& heartbeat, ServiceLevel level = ServiceLevel::kNormal) {
+    Output output;
+    cluster_.Run(kA, [&](Replica*) {
+      if (heartbeat) a_->Receive(*heartbeat);
+      a_->Step(cluster_.now_ms(), level);
+      a_->WriteTo(&output);
+    });
+    if (!output.batch.empty()) cluster_.Tamper(kA, output.batch);
+  }
+  // Gives A three heartbeats. B receives no writes.
+  void Hear(const ElectionState& of_b) {
     for (int round = 0; round < 3; ++round) {
-      cluster_.Advance(FailoverOptions().heartbeat_ms());
-      cluster_.Run(kA, [&](Replica*) {
-        a_->Receive(HeartbeatOf(kB, of_b));
-        a_->Receive(HeartbeatOf(kC, of_c));
-        a_->Step(cluster_.now_ms(), ServiceLevel::kNormal);
-      });
+      cluster_.Advance(kTimes.heartbeat_ms());
+      Step(HeartbeatOfB(of_b));
     }
   }
-  void Hear(const ElectionState& of_both) { Hear(of_both, of_both); }
+  // Returns the time until A is the primary, but at most two minutes.
+  uint64_t MsUntilPrimary(const std::function<std::optional<Heartbeat>()>& heard = [] { return std::nullopt; }) {
+    const uint64_t began_ms = cluster_.now_ms();
+    while (a_->state().role != Role::kPrimary && cluster_.now_ms() < began_ms + 120'000) {
+      cluster_.Advance(kTimes.heartbeat_ms());
+      Step(heard());
+    }
+    return cluster_.now_ms() - began_ms;
+  }
 
-  // Makes A the primary of all three, with a write that stays unconfirmed.
+  // Makes A the primary of B, with a write that stays unconfirmed.
   void WriteAsPrimary() {
     Hear(StateOf(Role::kWaiting, {}, 1));
-    Hear(StateOf(Role::kVoter, OriginOf(kA), 2));
-    for (const testing::NodeIndex node : {kB, kC})
-      cluster_.Run(node, [](Replica* replica) { replica->SetFence(2); });
-    Replicate(500);
-    epoch_ = EpochOf(2, kA);
-    Hear(StateOf(Role::kReplica, OriginOf(kA), 2));
-    ASSERT_EQ(a_->status().in_sync.size(), 3u);
+    ElectionState vote = StateOf(Role::kVoter, OriginOf(kA), 2);
+    vote.is_in_sync = true;
+    Hear(vote);
+    cluster_.Run(kB, [](Replica* replica) { replica->SetFence(2); });
+    Replicate(200);
+    epoch_ = EpochOf(3, kA);
+    Hear(ReplicaB());
+    ASSERT_EQ(a_->status().in_sync.size(), 2u);
+    ASSERT_EQ(a_->state().claims, 0u);
     Proposal proposal;
     proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "unconfirmed"}}});
     proposal.is_undoable = true;
     cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
   }
 
-  Heartbeat HeartbeatOf(testing::NodeIndex node, const ElectionState& state) const {
+  Heartbeat HeartbeatOfB(const ElectionState& state) const {
     const uint64_t now_ms = cluster_.now_ms();
-    return {.sender = OriginOf(node),
+    return {.sender = OriginOf(kB),
             .cluster = "test",
-            .boot_id = cluster_.replica(node).options().boot_id,
+            .boot_id = cluster_.replica(kB).options().boot_id,
             .sequence = now_ms,
             .sent_ms = now_ms,
             .heard = {cluster_.replica(kA).options().boot_id, now_ms},
             .lease_ms = now_ms,
             .timeout_ms = peer_timeout_ms_,
             .state = state,
-            .version_vector = cluster_.replica(node).version_vector()};
+            .version_vector = cluster_.replica(kB).version_vector()};
+  }
+  // B has served alone.
+  Heartbeat ClaimOf(const Origin& b) const {
+    Heartbeat heartbeat = HeartbeatOfB(StateOf(Role::kPrimary, b, 4));
+    heartbeat.sender = b;
+    heartbeat.state.epoch = {4, b, {b}};
+    heartbeat.state.claims = 1;
+    return heartbeat;
   }
 
   testing::Recorder recorder_;
   testing::Cluster cluster_;
   std::unique_ptr<Failover> a_;
   Epoch epoch_;
-  uint64_t peer_timeout_ms_ = FailoverOptions().timeout_ms;
+  uint64_t peer_timeout_ms_ = kTimes.timeout_ms;
 };
 
-TEST_F(FailoverTest, CandidateWaitsForTheVoteOfAFormerPrimaryWithUnconfirmedWrites) {
-  epoch_ = EpochOf(2, kC);
-  Hear(StateOf(Role::kReplica, OriginOf(kC), 2), StateOf(Role::kPrimary, OriginOf(kC), 2));
-  ElectionState former = StateOf(Role::kWaiting, {}, 2);
-  former.is_in_sync = false;
-  former.may_undo = true;
-  Hear(StateOf(Role::kWaiting, {}, 2), former);
-  const ElectionState vote = StateOf(Role::kVoter, OriginOf(kA), 3);
-  Hear(vote, former);
-  EXPECT_EQ(a_->state().role, Role::kCandidate);
-
-  former.role = Role::kVoter;
-  former.leader = OriginOf(kA);
-  Hear(vote, former);
-  EXPECT_EQ(a_->state().role, Role::kPrimary);
-}
-
-TEST_F(FailoverTest, CandidateWaitsForTheWritesOfAVoterAsLongAsItOffersThem) {
+TEST_F(FailoverTest, CandidateThatMayLackWritesWaitsForThoseOfItsVoter) {
   Proposal proposal;
   proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
   cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
   Hear(StateOf(Role::kWaiting, {}, 1));
-  const ElectionState vote = StateOf(Role::kVoter, OriginOf(kA), 2);
-  for (int round = 0; round < 200; ++round) {
-    a_->AwaitOfferedWrites("B");
-    Hear(vote);
-  }
+  MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
   EXPECT_EQ(a_->state().role, Role::kCandidate);
-  for (int round = 0; round < 200; ++round) Hear(vote);
-  EXPECT_EQ(a_->state().role, Role::kPrimary);
+  EXPECT_TRUE(absl::StartsWith(a_->status().detail, "Redis clients wait until")) << a_->status().detail;
 }
 
-TEST_F(FailoverTest, WaitForAbsentMembersDoesNotEndWhileOneOffersItsWrites) {
-  const auto step = [this] {
-    cluster_.Advance(FailoverOptions().heartbeat_ms());
-    cluster_.Run(kA, [this](Replica*) { a_->Step(cluster_.now_ms(), ServiceLevel::kNormal); });
+TEST_F(FailoverTest, TimerGrantsAClaimAfterTheWaitAndAtOnceAfterTheNextStart) {
+  EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
+  Open();
+  EXPECT_LE(MsUntilPrimary(), 200u);
+  EXPECT_EQ(a_->state().claims, 2u);
+}
+
+TEST_F(FailoverTest, StartingNodeDoesNotGiveUpOnAPeerInALongStep) {
+  const auto unverified = [this] {
+    Heartbeat heartbeat = HeartbeatOfB(PrimaryB());
+    heartbeat.boot_id += 1;
+    heartbeat.is_busy = true;
+    return heartbeat;
   };
-  for (int round = 0; round < 600; ++round) {
-    a_->AwaitOfferedWrites("B");
-    step();
-  }
+  MsUntilPrimary(unverified);
   EXPECT_EQ(a_->state().role, Role::kWaiting);
-  for (int round = 0; round < 200; ++round) step();
-  EXPECT_EQ(a_->state().role, Role::kPrimary);
+  EXPECT_NEAR(MsUntilPrimary([&] {
+                Heartbeat of_another_cluster = unverified();
+                of_another_cluster.cluster_id = 1;
+                return of_another_cluster;
+              }),
+              kTimes.wait_ms, 200);
 }
 
-TEST_F(FailoverTest, DeposedPrimaryUndoesItsWriteAlthoughThePeersFollowItForAMoment) {
-  WriteAsPrimary();
-  const uint64_t fence = a_->state().epoch.number + 1;
-  Hear(StateOf(Role::kCandidate, OriginOf(kB), fence), StateOf(Role::kVoter, OriginOf(kB), fence));
-  ASSERT_EQ(a_->state().role, Role::kVoter);
-  Hear(StateOf(Role::kReplica, OriginOf(kA), fence));
-  EXPECT_EQ(a_->state().fence, 2u);
+TEST_F(FailoverTest, DroppedReplicaGrantsItselfNoClaimWhileItHearsItsPrimary) {
+  epoch_ = {2, OriginOf(kB), {OriginOf(kB)}};
+  MsUntilPrimary([this] { return HeartbeatOfB(PrimaryB()); });
+  EXPECT_EQ(a_->state().role, Role::kReplica);
+}
 
-  epoch_ = EpochOf(fence, kB);
-  Hear(StateOf(Role::kPrimary, OriginOf(kB), fence), StateOf(Role::kReplica, OriginOf(kB), fence));
+TEST_F(FailoverTest, ClaimOfTheInSyncReplicaUndoesTheUnconfirmedWrite) {
+  WriteAsPrimary();
+  Open();
+  cluster_.Advance(1);
+  Step(ClaimOf(OriginOf(kB)));
   EXPECT_EQ(a_->status().undone_keys, 1u);
   EXPECT_EQ(a_->status().primary, "B");
 }
 
-TEST_F(FailoverTest, FormerPrimaryBeginsNoCatchUpThatAnElectionCouldInterrupt) {
+// The write may have been acknowledged, and B may have started from a backup.
+TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   WriteAsPrimary();
-  cluster_.wire().clear();
-  for (const testing::NodeIndex peer : {kB, kC}) cluster_.Disconnect(kA, peer);
-  cluster_.Run(kA, [this](Replica* replica) {
-    a_ = Failover::Open({}, replica, cluster_.disk(kA)).value();
-    replica->SetFence(2);
-  });
-  const ElectionState waiting = StateOf(Role::kWaiting, {}, 1);
-  Hear(waiting);
-  ASSERT_TRUE(a_->state().may_undo);
-  cluster_.Connect();
-  Replicate(1000);
-  EXPECT_EQ(cluster_.replica(kB).data_state().keys, 0u);
+  Open();
+  cluster_.Advance(1);
+  Step(ClaimOf({"B", OriginOf(kB).incarnation + 1}));
+  EXPECT_EQ(a_->status().primary, "B");
+  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
+  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+}
 
-  for (int round = 0; round < 20; ++round) Hear(waiting);
-  ASSERT_TRUE(a_->state().may_undo);
-  Replicate(1000);
-  EXPECT_EQ(cluster_.replica(kB).data_state().keys, 1u);
+// B's new disk has counted fewer claims than A, so A learns of the first one only from B's role.
+TEST_F(FailoverTest, LaterClaimOfANodeThatNeverHadTheWriteUndoesNothing) {
+  WriteAsPrimary();
+  Open();
+  for (const uint64_t claims : {0, 1}) {
+    cluster_.Advance(1);
+    Heartbeat heartbeat = ClaimOf({"B", OriginOf(kB).incarnation + 1});
+    heartbeat.state.claims = claims;
+    Step(heartbeat);
+  }
+  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
+}
+
+TEST_F(FailoverTest, PrimaryWithAClaimKeepsItsClientsBesideAPeerWithMoreClaims) {
+  MsUntilPrimary();
+  const uint64_t route_version = a_->route().version;
+  Heartbeat heartbeat = ClaimOf(OriginOf(kB));
+  heartbeat.state.claims = 5;
+  Step(heartbeat);
+  EXPECT_EQ(a_->route().version, route_version);
+  EXPECT_EQ(a_->status().primaries_met, 1u);
 }
 
 TEST_F(FailoverTest, BusyPrimaryRenewsItsLeaseAndStaysInSync) {
   WriteAsPrimary();
-  a_->TakeHeartbeats();
+  a_->TakeHeartbeat();
   for (int round = 0; round < 50; ++round) {
-    cluster_.Advance(FailoverOptions().heartbeat_ms());
-    for (const testing::NodeIndex node : {kB, kC})
-      a_->Receive(HeartbeatOf(node, StateOf(Role::kReplica, OriginOf(kA), 2)));
+    cluster_.Advance(kTimes.heartbeat_ms());
+    a_->Receive(HeartbeatOfB(ReplicaB()));
     const Failover::Liveness liveness = a_->KeepAlive(cluster_.now_ms());
     ASSERT_GT(liveness.lease_ends_ms, cluster_.now_ms());
-    ASSERT_EQ(liveness.heartbeats.at(0).heartbeat.heard.sent_ms, cluster_.now_ms());
+    ASSERT_EQ(liveness.heartbeat.value().heartbeat.heard.sent_ms, cluster_.now_ms());
+    EXPECT_EQ(liveness.heartbeat->heartbeat.is_busy, round >= 2);
   }
-  cluster_.Run(kA, [&](Replica*) { a_->Step(cluster_.now_ms() + 1, ServiceLevel::kNormal); });
+  cluster_.Advance(1);
+  Step(std::nullopt);
   EXPECT_TRUE(a_->state().is_in_sync);
 }
 
 TEST_F(FailoverTest, ALongCommandMustEndOnlyIfThePrimaryHasToDecide) {
   WriteAsPrimary();
-  a_->TakeHeartbeats();
-  const auto work = [&](uint64_t duration_ms, std::vector<testing::NodeIndex> heard) {
+  a_->TakeHeartbeat();
+  const auto work = [&](uint64_t duration_ms, bool hears_b) {
     for (const uint64_t end_ms = cluster_.now_ms() + duration_ms; cluster_.now_ms() < end_ms;) {
-      cluster_.Advance(FailoverOptions().heartbeat_ms());
-      for (const testing::NodeIndex node : heard)
-        a_->Receive(HeartbeatOf(node, StateOf(Role::kReplica, OriginOf(kA), 2)));
+      cluster_.Advance(kTimes.heartbeat_ms());
+      if (hears_b) a_->Receive(HeartbeatOfB(ReplicaB()));
       a_->KeepAlive(cluster_.now_ms());
     }
     return a_->WhyStepIsDue(cluster_.now_ms());
   };
-  EXPECT_STREQ(work(30'000, {kB, kC}), nullptr);
+  EXPECT_STREQ(work(30'000, true), nullptr);
   a_->NoteNewLink(cluster_.now_ms());
-  EXPECT_STREQ(work(1100, {kB}), nullptr);
-  EXPECT_STREQ(work(500, {kB}), "a replica is stopping or silent");
-  EXPECT_STREQ(work(100, {kB, kC}), nullptr);
+  EXPECT_STREQ(work(1100, false), nullptr);
+  EXPECT_STREQ(work(500, false), "a replica is stopping or silent");
+  EXPECT_STREQ(work(100, true), nullptr);
   ASSERT_TRUE(a_->HandOver(OriginOf(kB).node_id).ok());
-  EXPECT_STREQ(work(100, {kB, kC}), "the primary hands over");
+  EXPECT_STREQ(work(100, true), "the primary hands over");
 }
 
 TEST_F(FailoverTest, TheLinkOfAMemberThatHasJoinedAndLeftEndsNoLongCommand) {
   a_->NoteNewLink(cluster_.now_ms());
   WriteAsPrimary();
-  const ElectionState replica = StateOf(Role::kReplica, OriginOf(kA), 2);
-  ElectionState stopping = replica;
+  ElectionState stopping = ReplicaB();
   stopping.is_stopping = true;
-  Hear(replica, stopping);
-  ASSERT_EQ(a_->status().in_sync.size(), 2u);
-  a_->TakeHeartbeats();
+  Hear(stopping);
+  ASSERT_EQ(a_->status().in_sync.size(), 1u);
+  a_->TakeHeartbeat();
   EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), nullptr);
   a_->NoteNewLink(cluster_.now_ms());
   EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), "a member is returning");
 }
 
 TEST_F(FailoverTest, NodeThatStoresItsCandidacyNeitherShowsItNorGrantsALease) {
-  epoch_ = EpochOf(2, kC);
-  const ElectionState primary = StateOf(Role::kPrimary, OriginOf(kC), 2);
-  Hear(StateOf(Role::kReplica, OriginOf(kC), 2), primary);
-  const Heartbeat before = a_->TakeHeartbeats().back().heartbeat;
+  epoch_ = EpochOf(2, kB);
+  Hear(PrimaryB());
+  const Heartbeat before = a_->TakeHeartbeat().value().heartbeat;
   Hear(StateOf(Role::kWaiting, {}, 2));
   ASSERT_EQ(a_->state().role, Role::kCandidate);
-  cluster_.Advance(FailoverOptions().heartbeat_ms());
-  a_->Receive(HeartbeatOf(kC, primary));
-  const Heartbeat repeated = a_->KeepAlive(cluster_.now_ms()).heartbeats.at(1).heartbeat;
+  cluster_.Advance(kTimes.heartbeat_ms());
+  a_->Receive(HeartbeatOfB(PrimaryB()));
+  const Heartbeat repeated = a_->KeepAlive(cluster_.now_ms()).heartbeat.value().heartbeat;
   EXPECT_GT(repeated.sequence, before.sequence);
   EXPECT_EQ(repeated.state, before.state);
   EXPECT_EQ(repeated.lease_ms, before.lease_ms);
 
   for (int round = 0; round < 30; ++round) {
-    cluster_.Advance(FailoverOptions().heartbeat_ms());
+    cluster_.Advance(kTimes.heartbeat_ms());
     a_->KeepAlive(cluster_.now_ms());
   }
   Hear(StateOf(Role::kWaiting, {}, 2));
@@ -255,37 +287,44 @@ TEST_F(FailoverTest, NodeThatStoresItsCandidacyNeitherShowsItNorGrantsALease) {
 }
 
 TEST_F(FailoverTest, WokenReplicaTrustsNoHeartbeatThatHasWaitedInABuffer) {
-  epoch_ = EpochOf(2, kC);
-  const ElectionState replica = StateOf(Role::kReplica, OriginOf(kC), 2);
-  const ElectionState primary = StateOf(Role::kPrimary, OriginOf(kC), 2);
-  Hear(replica, primary);
+  epoch_ = EpochOf(2, kB);
+  Hear(PrimaryB());
   ASSERT_TRUE(a_->state().is_in_sync);
   cluster_.Advance(1);
-  const Heartbeat buffered = HeartbeatOf(kC, primary);
-  cluster_.Advance(FailoverOptions().timeout_ms);
-  cluster_.Run(kA, [&](Replica*) {
-    a_->Receive(buffered);
-    a_->Step(cluster_.now_ms(), ServiceLevel::kNormal);
-  });
+  const Heartbeat buffered = HeartbeatOfB(PrimaryB());
+  cluster_.Advance(kTimes.timeout_ms);
+  Step(buffered);
   EXPECT_FALSE(a_->state().is_in_sync);
-  Hear(replica, primary);
+  Hear(PrimaryB());
   EXPECT_TRUE(a_->state().is_in_sync);
 }
 
-TEST_F(FailoverTest, ReplicaWaitsForTheLongerOfItsOwnTimeoutAndThePresentOneOfItsPeers) {
-  epoch_ = EpochOf(2, kC);
+TEST_F(FailoverTest, ReplicaWaitsForTheLongerOfItsOwnTimeoutAndThePresentOneOfItsPeer) {
+  epoch_ = EpochOf(2, kB);
   const auto silence_until_election = [this](uint64_t peer_timeout_ms) {
     peer_timeout_ms_ = peer_timeout_ms;
-    Hear(StateOf(Role::kReplica, OriginOf(kC), 2), StateOf(Role::kPrimary, OriginOf(kC), 2));
+    Hear(PrimaryB());
     const uint64_t began_ms = cluster_.now_ms();
-    while (a_->status().primary == "C" && cluster_.now_ms() < began_ms + 60'000) {
-      cluster_.Advance(FailoverOptions().heartbeat_ms());
-      cluster_.Run(kA, [this](Replica*) { a_->Step(cluster_.now_ms(), ServiceLevel::kUnready); });
+    while (a_->status().primary == "B" && cluster_.now_ms() < began_ms + 60'000) {
+      cluster_.Advance(kTimes.heartbeat_ms());
+      Step(std::nullopt, ServiceLevel::kUnready);
     }
     return cluster_.now_ms() - began_ms;
   };
   EXPECT_NEAR(silence_until_election(10'000), 10'000, 100);
   EXPECT_NEAR(silence_until_election(1000), 2000, 100);
+}
+
+class ThreeMembersTest : public FailoverTest {
+ protected:
+  ThreeMembersTest() : FailoverTest({"A", "B", "C"}) {}
+};
+
+TEST_F(ThreeMembersTest, NodeRefusesItsClientsAndNamesBothWaysOut) {
+  MsUntilPrimary();
+  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+  for (const char* const way : {"member remove", "--redis-mode independent"})
+    EXPECT_TRUE(absl::StrContains(a_->status().detail, way)) << a_->status().detail;
 }
 
 }  // namespace

@@ -3,11 +3,11 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
 
-#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/value/version_vector.h"
@@ -21,18 +21,16 @@ struct Epoch {
   Origin primary;
   std::vector<Origin> in_sync;  // Sorted. Includes the primary.
 
-  bool Includes(const Origin& node) const { return std::ranges::find(in_sync, node) != in_sync.end(); }
+  bool Includes(const Origin& node) const { return absl::c_linear_search(in_sync, node); }
   friend bool operator==(const Epoch&, const Epoch&) = default;
 };
 
 enum class Role : uint8_t {
-  kWaiting,      // It has no primary.
-  kCandidate,    // It wants to become the primary, and collects the writes of its voters.
-  kVoter,        // It supports the candidate `leader`.
-  kPrimary,      // Also while it hands over.
-  kReplica,      // It reaches the primary `leader`.
-  kRelayed,      // It reaches only a replica of the primary `leader`.
-  kIndependent,  // A member lacks this mode.
+  kWaiting,    // It has no primary.
+  kCandidate,  // It wants to become the primary, and collects the writes of its voter.
+  kVoter,      // It supports the candidate `leader`.
+  kPrimary,    // Also while it hands over.
+  kReplica,    // It reaches the primary `leader`.
 };
 
 // What a node tells its peer about its witness.
@@ -44,7 +42,7 @@ struct WitnessState {
   friend bool operator==(const WitnessState&, const WitnessState&) = default;
 };
 
-// The part of a heartbeat that is the same for all receivers. A change is sent at once.
+// The part of a heartbeat whose change is sent at once.
 struct ElectionState {
   Role role = Role::kWaiting;
   Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
@@ -54,16 +52,14 @@ struct ElectionState {
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
   bool is_in_sync = false;   // It may serve without the primary; see Failover::UpdateInSync.
-  bool may_undo = false;     // It is not a primary any more, but still has unconfirmed writes.
   bool is_stopping = false;  // It leaves the in-sync set, and does not stand for election.
   std::string successor;     // It has stepped down in favour of this node. Usually empty.
   WitnessState witness;
 
-  // Whether the echoes of the node `self` in this state renew its primary's lease. With a witness, a dropped
-  // replica gives none, so that a primary which cannot serve does not keep it from claiming.
-  bool GivesLease(const Origin& self) const {
-    return role == Role::kReplica && (witness.url.empty() || epoch.Includes(self));
-  }
+  bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
+  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives
+  // none, so that a primary which cannot serve does not keep it from claiming.
+  bool GivesLease(const Origin& self) const { return role == Role::kReplica && epoch.Includes(self); }
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };
 
@@ -76,15 +72,17 @@ struct Echo {
 struct Heartbeat {
   Origin sender;  // Its incarnation is 0 until it is decided.
   std::string cluster;
+  uint64_t cluster_id = 0;  // See ClusterId::final_value.
   uint64_t boot_id = 0;
   uint64_t sequence = 0;  // Rises with each heartbeat of the process.
   uint64_t sent_ms = 0;   // On the sender's monotonic clock. Failover::KeepAlive can repeat it.
-  Echo heard;             // The latest heartbeat that the sender has received from the receiver.
+  Echo heard = {};        // The latest heartbeat that the sender has received from the receiver.
   // The sent_ms of the latest of them that has restarted the sender's timeout. 0: none.
   uint64_t lease_ms = 0;
   uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
   ElectionState state;
   VersionVector version_vector;  // Replica::confirmable.
+  bool is_busy = false;          // The sender is in a long step, so it answers no Syncs and decides nothing.
 };
 
 struct OutgoingHeartbeat {

@@ -1,27 +1,27 @@
-// The primary's view of its replicas: which of them confirm its writes, and which are dropped or admitted.
+// The primary's view of its replica: whether it confirms the writes, and when it is dropped or admitted.
 //
 // | transition | from     | to       | when the replica                                                   |
 // | Join       | kOut     | kJoining | follows, is less than a second behind, and has served its delay    |
 // | Admit      | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
 // | Drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
 //
-// New writes wait for joining replicas, too, so that those can catch up under any load. The idea is that of
+// New writes wait for a joining replica, too, so that it can catch up under any load. The idea is that of
 // Kafka's in-sync replicas and of W. Lin et al., "PacificA: Replication in Log-Based Distributed Storage
 // Systems", 2008.
 //
-// Pure; not thread-safe. Times are running times (contacts.h), except for the lease.
+// Pure; not thread-safe. Times are running times (failure_detector.h), except for the lease.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_IN_SYNC_SET_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_IN_SYNC_SET_H_
 
 #include <cstdint>
-#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "services/kv/core/failover/contacts.h"
+#include "services/kv/core/failover/failure_detector.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
+#include "services/kv/core/failover/throttle.h"
 #include "services/kv/core/replication/replica.h"
 
 namespace lamppost::kv {
@@ -35,52 +35,49 @@ class LagMeter {
   void Update(uint64_t now_ms, bool has_target, const VersionVector& leader);
   // Whether the latest round and the present one are shorter than a second.
   bool IsClose(uint64_t now_ms) const;
-  // Whether the rounds are long, and have stopped becoming shorter.
-  bool IsLosing() const { return is_losing_; }
   uint64_t RoundMs(uint64_t now_ms) const { return now_ms - began_ms_.value_or(now_ms); }
 
  private:
   VersionVector target_;
   std::optional<uint64_t> began_ms_;
   uint64_t previous_round_ms_ = UINT64_MAX;
-  bool is_losing_ = false;
 };
 
 class InSyncSet {
  public:
-  // Begins with the primary alone. Its voters that were in sync join at once, so that the first reply waits
-  // for them. All arguments must outlive this object.
-  InSyncSet(const FailoverOptions* options, const Replica* replica, const Contacts* contacts);
+  // Begins with the primary alone. A voter that was in sync joins at once, so that the first reply waits for
+  // it. All arguments must outlive this object.
+  InSyncSet(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector);
 
   // Whether a dropped replica serves its delay. A primary that cannot serve without it has nothing to
   // protect.
   enum class Rejoin { kAfterDelay, kAtOnce };
-  // Returns the reasons for a change of members(), or nothing.
+  // Returns the reason for a change of members(), or nothing.
   std::string Update(Rejoin rejoin);
-  // Extends the lease by the latest heartbeats, and changes nothing else.
+  // Extends the lease by the latest heartbeat, and changes nothing else.
   void RenewLease(uint64_t now_ms);
 
-  // The primary and its in-sync replicas, sorted.
+  // The primary and its in-sync replica, sorted.
   std::vector<Origin> members() const;
-  FollowerState StateOf(const Origin& peer) const;
-  // Whether any replica has to confirm writes.
-  bool AwaitsReplicas() const;
-  // Whether a reached peer, of any role, nearly has the writes of this node.
-  bool IsClose(const Contact& contact) const;
-  // As Failover::position and Failover::release.
+  FollowerState StateOf(const Origin& peer) const { return follower_.origin == peer ? state() : State::kOut; }
+  FollowerState state() const { return follower_.state; }
+  // Whether the reached peer, in any role, nearly has the writes of this node.
+  bool IsPeerClose() const { return follower_.lag.IsClose(detector_.running_ms()); }
+  // As Failover::position and Failover::clearance.
   uint64_t position() const;
-  const Release& release() const { return release_; }
-  // The counter up to which all awaited replicas have this node's writes.
-  uint64_t confirmed_counter() const { return confirmed_counter_; }
+  const Clearance& clearance() const { return clearance_; }
+  // The counter up to which a replica that is not kOut has this node's writes.
+  uint64_t confirmed_counter() const;
 
  private:
   using State = FollowerState;
-  // One process of a peer.
+  // One process of the peer.
   struct Follower {
     uint64_t boot_id = 0;
     Origin origin;
     State state = State::kOut;
     LagMeter lag;
+    Throttle throttle;
     VersionVector base;           // In kJoining: the writes from before it joined.
     uint64_t confirmed = 0;       // Unless kOut: its latest position.
     uint64_t progress_ms = 0;     // When it last confirmed a write or a frame, or had nothing to confirm.
@@ -93,24 +90,27 @@ class InSyncSet {
     std::optional<uint64_t> delay_ms;  // Before it may join again. Unset: it was never dropped.
   };
 
-  Follower* FollowerOf(const Contact& contact);
+  // Returns the reached peer if it is the process of follower_, or null.
+  const Contact* ContactOfFollower() const;
+  void Meet(const Contact& contact);
   bool Follows(const Contact& contact) const;
-  void ObserveEcho(const Contact& contact, uint64_t now_ms, Follower* follower);
-  void Observe(const Contact& contact, Follower* follower);
-  bool HasCaughtUp(const Contact& contact, const Follower& follower) const;
-  const char* WhyDrop(const Follower& follower) const;
-  void Join(uint64_t confirmed, Follower* follower);
-  void Drop(Follower* follower);
+  void ObserveEcho(const Contact& contact, uint64_t now_ms);
+  void Observe(const Contact& contact);
+  bool MayJoin(Rejoin rejoin) const;
+  bool HasCaughtUp(const Contact& contact) const;
+  const char* WhyDrop(const Contact& contact) const;
+  void Join(uint64_t confirmed);
+  void Drop();
+  bool AreRepliesHeldBack();
   uint64_t LeaseEndsMs() const;
-  void UpdateRelease();
+  void UpdateClearance();
 
   const FailoverOptions& options_;
   const Replica& replica_;
-  const Contacts& contacts_;
-  const uint64_t first_counter_;               // Of this node, when it became the primary.
-  std::map<std::string, Follower> followers_;  // By node id.
-  Release release_;
-  uint64_t confirmed_counter_ = 0;
+  const FailureDetector& detector_;
+  const uint64_t first_counter_;  // Of this node, when it became the primary.
+  Follower follower_;
+  Clearance clearance_;
 };
 
 }  // namespace lamppost::kv

@@ -1,8 +1,8 @@
 // The times of the fail-over protocol, which derive from the node's timeout.
 //
-// Members may have different timeouts. A node waits for the longest one among itself and its peers
-// (Contacts::timeout_ms). So no peer gives up on a node before that node's own timeout has passed, and the
-// times below are safe whatever the peers use.
+// The two nodes may have different timeouts. Each waits for the longer one (FailureDetector::timeout_ms). So
+// the peer never gives up on a node before that node's own timeout has passed, and the times below are safe
+// whatever the peer uses.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_OPTIONS_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_OPTIONS_H_
 
@@ -21,7 +21,8 @@ struct FailoverOptions {
 
   // A node is lost after this time without a heartbeat. Only time in which the observer was running counts.
   uint64_t timeout_ms = 2000;
-  // How long a node without a primary waits for members that may have newer writes. UINT64_MAX: for ever.
+  // How long a node without a primary and a witness waits for a peer that may have newer writes. UINT64_MAX:
+  // for ever.
   uint64_t wait_ms = 30'000;
   uint64_t drain_ms = 500;  // The time for the outstanding replies of a primary that hands over.
 
@@ -36,8 +37,8 @@ struct FailoverOptions {
   // How long a shutdown waits for its hand-over, which may first have to drop a silent replica.
   constexpr uint64_t stop_ms() const { return timeout_ms + 3000; }
 
-  // With a witness: how much longer than the timeout a replica waits before it claims. So the primary wins a
-  // cut in which both reach the witness.
+  // How much longer than the timeout a replica waits before it claims. So the primary wins a cut in which
+  // both reach the witness.
   constexpr uint64_t head_start_ms() const { return std::min(timeout_ms / 4, 5 * kHeartbeatMaxMs); }
   // How long a call to the witness may take, before the witness counts as lost.
   constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
@@ -52,7 +53,6 @@ constexpr bool CheckFailoverTimes() {
   constexpr FailoverOptions kTimes = {.timeout_ms = kTimeoutMs};
   static_assert(kTimes.lease_ms() + kTimes.step_max_ms() < kTimeoutMs,
                 "the lease ends before an election, although a replica's timeout can begin one step early");
-  static_assert(kTimes.lease_ms() < kTimes.wait_ms, "by default, a restarted replica outwaits the lease");
   static_assert(4 * FailoverOptions::kHeartbeatMaxMs < kTimes.lease_ms(),
                 "any peer renews the lease in time, even if one heartbeat is lost");
   static_assert(2 * kTimes.heartbeat_ms() < kTimes.step_max_ms(), "an idle node counts as running");

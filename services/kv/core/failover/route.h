@@ -19,9 +19,9 @@ struct Route {
     // The primary reads no further requests, delivers the outstanding replies, closes its connections, and
     // then calls Failover::Drained. New connections wait unread.
     kDrain,
-    kTunnel,  // Connections are passed on to `node_id`.
-    // Only with a witness: the node has not been allowed to serve for a while. Each request gets an error on
-    // which clients retry, with FailoverStatus::detail. The error needs no Release.
+    kTunnel,  // Connections are passed on to the peer, which is the primary.
+    // The node has not been allowed to serve for a while, and no timer will change that. Each request gets an
+    // error on which clients retry, with FailoverStatus::detail. The error needs no Clearance.
     kRefuse,
   };
 
@@ -29,23 +29,20 @@ struct Route {
   // A connection belongs to the version in which it stopped waiting. When the number changes, the
   // connection must close, and none of its commands may run any more. kDrain keeps the number of kExecute.
   uint64_t version = 0;
-  // For kTunnel: the primary, or a neighbour that reaches it.
-  std::string node_id;
-  std::string address;
-  bool is_direct = false;  // It is the primary. Only then are tunnels of other nodes passed on, too.
-  // The members that this node reaches. It refuses and closes the tunnels of all others.
-  std::vector<std::string> reached;
+  // Both are empty unless this node reaches its peer. It refuses and closes the tunnels of all other nodes.
+  std::string peer_id;
+  std::string peer_address;
   uint64_t cluster_id = 0;  // See ClusterId::final_value.
 
   friend bool operator==(const Route&, const Route&) = default;
 };
 
 // Which output of a primary may leave; see UnconfirmedKeys.
-struct Release {
-  uint64_t confirmed = UINT64_MAX;      // The greatest Failover::position that all replicas have confirmed.
+struct Clearance {
+  uint64_t confirmed = UINT64_MAX;      // The greatest Failover::position that needs no further confirmation.
   uint64_t lease_ends_ms = UINT64_MAX;  // From then on, another node may be the primary.
 
-  friend bool operator==(const Release&, const Release&) = default;
+  friend bool operator==(const Clearance&, const Clearance&) = default;
 };
 
 struct WitnessStatus {
@@ -64,11 +61,9 @@ struct FailoverStatus {
   // The newest epoch that this node knows, and its in-sync set. The set includes the primary, and is sorted.
   uint64_t epoch = 0;
   std::vector<std::string> in_sync;
-  // Since its start, the node has been in sync, the primary or independent. With a witness, a primary must
-  // also have been allowed to serve, and a replica has waited for the record to name it.
+  // Since its start, the node has been a primary that may serve, or an in-sync replica. With a witness, a
+  // replica has also waited for the record to name it.
   bool is_ready = false;
-  // A member lacks this mode, so this node runs the commands of its own clients.
-  bool is_independent = false;
   std::string detail;  // For people: the reason for the latest change.
   // Counted since the start of the process.
   uint64_t primaries_met = 0;

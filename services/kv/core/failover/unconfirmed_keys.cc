@@ -28,10 +28,10 @@ void UnconfirmedKeys::Add(Commit commit, const Route& route) {
   for (const KeyHash key : commits_.back().keys) numbers_[key] = latest();
 }
 
-void UnconfirmedKeys::Confirm(uint64_t flushed, const Release& release) {
+void UnconfirmedKeys::Confirm(uint64_t flushed, const Clearance& clearance) {
   for (; !commits_.empty(); commits_.pop_front()) {
     const Commit& commit = commits_.front();
-    if (commit.flush > flushed || commit.position > release.confirmed) return;
+    if (commit.flush > flushed || commit.position > clearance.confirmed) return;
     ++confirmed_;
     for (const KeyHash key : commit.keys) {
       const auto it = numbers_.find(key);

@@ -38,7 +38,7 @@ class UnconfirmedKeys {
   // the route, all replies wait for this commit, because the replicas may lack any key of a new primary.
   void Add(Commit commit, const Route& route);
   // flushed: as CommitPipeline::flushed. Publish the route of the latest Add before the new confirmed().
-  void Confirm(uint64_t flushed, const Release& release);
+  void Confirm(uint64_t flushed, const Clearance& clearance);
 
   // Returns the *commit number* of a reply that shows these keys. It may leave once confirmed() has reached
   // that number, and while the lease lasts.

@@ -1,7 +1,6 @@
 #include "services/kv/core/failover/witness.h"
 
-#include <algorithm>
-
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
@@ -28,11 +27,11 @@ std::string NodeIdOf(const std::string& store) {
 
 }  // namespace
 
-Witness::Witness(const FailoverOptions* options, const Replica* replica, const Contacts* contacts,
+Witness::Witness(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector,
                  WitnessState own, bool is_forced)
     : options_(*options),
       replica_(*replica),
-      contacts_(*contacts),
+      detector_(*detector),
       own_(std::move(own)),
       store_(StoreName(replica->options().node_id, own_.store)),
       is_forced_(is_forced) {}
@@ -63,8 +62,8 @@ std::string Witness::Step(Aim aim) {
     }
   }
   is_write_failing_ |=
-      phase_ == Phase::kWriting && contacts_.running_ms() >= write_ms_ + options_.witness_call_ms();
-  if (contacts_.running_ms() >= due_ms_) {
+      phase_ == Phase::kWriting && detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
+  if (detector_.running_ms() >= due_ms_) {
     const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
     if (is_calling) Fail("does not answer");
     Call(Phase::kReading, {});
@@ -74,7 +73,7 @@ std::string Witness::Step(Aim aim) {
 
 void Witness::Call(Phase phase, WitnessCall call) {
   phase_ = phase;
-  due_ms_ = contacts_.running_ms() + (call.record ? options_.witness_write_ms() : options_.witness_call_ms());
+  due_ms_ = detector_.running_ms() + (call.record ? options_.witness_write_ms() : options_.witness_call_ms());
   call.id = ++call_id_;
   call.cluster_id = replica_.cluster_id().value;
   call_ = std::move(call);
@@ -82,17 +81,17 @@ void Witness::Call(Phase phase, WitnessCall call) {
 }
 
 void Witness::Write(std::vector<std::string> stores) {
-  write_ms_ = contacts_.running_ms();
+  write_ms_ = detector_.running_ms();
   writing_ = std::move(stores);
   if (!version_) writing_.clear();
-  std::ranges::sort(writing_);
+  absl::c_sort(writing_);
   Call(Phase::kWriting, {.record = absl::StrJoin(writing_, " "), .if_version = version_});
 }
 
 void Witness::Pause() {
   const bool is_right = has_claim_ || (aim_ != Aim::kClaim && Names(store_) && stores_.size() == 2);
   phase_ = Phase::kIdle;
-  due_ms_ = contacts_.running_ms() + (is_right ? kWatchMs : kRetryMs);
+  due_ms_ = detector_.running_ms() + (is_right ? kWatchMs : kRetryMs);
 }
 
 void Witness::Fail(absl::string_view error) {
@@ -110,21 +109,21 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
   has_claim_ &= is_forced_ || stores_.empty() || Names(store_);
   version_ = answer.version;
-  read_ms_ = contacts_.now_ms();
+  read_ms_ = detector_.now_ms();
   Pause();
   if (has_claim_) {
     if (stores_.empty() || (is_forced_ && stores_ != std::vector{store_})) Write({store_});
   } else if (aim_ == Aim::kClaim) {
     if (Names(store_)) Write({store_});
   } else if (aim_ == Aim::kRelease && peer() != nullptr) {
-    if (NamesBoth(*peer()) && !is_write_failing_ && contacts_.running_ms() < write_ms_ + kRewriteMs) return;
+    if (NamesBoth(*peer()) && !is_write_failing_ && detector_.running_ms() < write_ms_ + kRewriteMs) return;
     phase_ = Phase::kAwaitingEcho;
-    due_ms_ = contacts_.running_ms() + kWatchMs;
+    due_ms_ = detector_.running_ms() + kWatchMs;
   }
 }
 
 void Witness::OnWritten() {
-  is_write_failing_ = contacts_.running_ms() >= write_ms_ + options_.witness_call_ms();
+  is_write_failing_ = detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
   stores_ = std::move(writing_);
   if (stores_.empty()) return Call(Phase::kReading, {});
   has_claim_ = aim_ == Aim::kClaim;
@@ -146,7 +145,7 @@ std::string Witness::ReleaseAfterEcho() {
 }
 
 bool Witness::Names(const std::string& store) const {
-  return std::ranges::find(stores_, store) != stores_.end();
+  return absl::c_linear_search(stores_, store);
 }
 
 // Whether it has the node id of this node or of the reached peer, but is not that node's present store.
@@ -172,17 +171,6 @@ bool Witness::SharesFinalId(const Contact& peer) const {
   return own.is_final && replica_.peers()[peer.index].report().cluster_id == own;
 }
 
-// An entry of --peers that has never answered may be this node's own address.
-bool Witness::HasTooManyMembers() const {
-  return std::ranges::count_if(replica_.peers(), [](const Peer& each) {
-           return !each.is_retired() && !each.node_id().empty();
-         }) > 1;
-}
-
-const Contact* Witness::peer() const {
-  return contacts_.reached().empty() || HasTooManyMembers() ? nullptr : contacts_.reached().front();
-}
-
 bool Witness::AwaitsRelease() const {
   const Contact* const other = peer();
   if (other == nullptr || other->state().witness.url != own_.url) return false;
@@ -191,8 +179,7 @@ bool Witness::AwaitsRelease() const {
 }
 
 std::string Witness::WhyNoClaim() const {
-  if (HasTooManyMembers())
-    return "--redis-witness needs exactly two members, but there are more; use 'lamppost member remove'";
+  if (detector_.HasTooManyMembers()) return kTooManyMembers;
   if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
   if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");
   if (Names(store_)) return "";
@@ -217,7 +204,7 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
     return absl::StrCat(other->node_id(), url.empty() ? " has no witness" : " has the witness ", url,
                         "; give both nodes the same --redis-witness");
   }
-  if (HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
+  if (detector_.HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
   if (other == nullptr) return "the other node does not answer";
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");

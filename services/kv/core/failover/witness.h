@@ -19,7 +19,7 @@
 // In the last three rows, an absent record is first created naming nobody. A late "if absent" can succeed at
 // a new disk of the witness, so it must not name a store.
 //
-// Pure; not thread-safe. Times are running times (contacts.h).
+// Pure; not thread-safe. Times are running times (failure_detector.h).
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
 
@@ -32,7 +32,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/failover/contacts.h"
+#include "services/kv/core/failover/failure_detector.h"
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
@@ -69,8 +69,8 @@ class Witness {
   };
 
   // own: the URL and the name of this node's store. All pointers must outlive this object.
-  Witness(const FailoverOptions* options, const Replica* replica, const Contacts* contacts, WitnessState own,
-          bool is_forced);
+  Witness(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector,
+          WitnessState own, bool is_forced);
 
   // Takes effect with the next Step, unless the call is obsolete by then.
   void Receive(WitnessAnswer answer);
@@ -83,14 +83,9 @@ class Witness {
   // While it is on, a claim needs no witness.
   void set_forced(bool is_forced) { is_forced_ = is_forced; }
 
-  Aim aim() const { return aim_; }
   bool has_claim() const { return has_claim_; }
   bool is_forced() const { return is_forced_; }
   const WitnessState& state() const { return own_; }
-  // Whether the node has identified a third member. It must not serve then.
-  bool HasTooManyMembers() const;
-  // Returns the other member if the node reaches it, or null.
-  const Contact* peer() const;
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
   // For people: why a node without a claim gets none.
@@ -100,6 +95,7 @@ class Witness {
  private:
   enum class Phase { kIdle, kReading, kAwaitingEcho, kWriting };
 
+  const Contact* peer() const { return detector_.peer(); }
   void Call(Phase phase, WitnessCall call);
   void Write(std::vector<std::string> stores);
   void Pause();
@@ -116,7 +112,7 @@ class Witness {
 
   const FailoverOptions& options_;
   const Replica& replica_;
-  const Contacts& contacts_;
+  const FailureDetector& detector_;
   WitnessState own_;
   const std::string store_;  // As the record names it.
   bool is_forced_;

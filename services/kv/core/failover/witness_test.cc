@@ -57,7 +57,7 @@ class WitnessTest : public testing::ReplicaTest {
         a_->WriteTo(&output);
       });
       if (!output.batch.empty()) cluster_.Tamper(0, output.batch);
-      a_->TakeHeartbeats();
+      a_->TakeHeartbeat();
       if (std::optional<WitnessCall> call = a_->TakeWitnessCall()) call_ = std::move(call);
     }
   }
@@ -364,6 +364,24 @@ TEST_F(WitnessTest, NodeInTheMiddleOfACatchUpDoesNotClaim) {
   Pass(4000, std::nullopt);
   EXPECT_FALSE(Show(both));
   EXPECT_TRUE(absl::StrContains(a_->status().detail, "catch-up")) << a_->status().detail;
+}
+
+// The catch-up came from an incarnation of B that has lost its disk since.
+TEST_F(WitnessTest, PartsThatTheNodeHadWhileItWasInSyncBarNoLaterClaim) {
+  SyncMessage chunk = ValidMessage();
+  chunk.last = false;
+  chunk.progress = chunk.clock.counter - 1;
+  ASSERT_EQ(SendToA(chunk), Refusal::kNone);
+  cluster_.Crash(1, testing::Notice::kAtOnce);
+  cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
+  ASSERT_TRUE(cluster_.Start(1).ok());
+  Pass(3000, std::nullopt);
+  Pass(300, PrimaryB());
+  const std::string both = Both();
+  Restart();
+  ASSERT_FALSE(cluster_.replica(0).HasWholeEvents(chunk.clock.origin));
+  Pass(4000, std::nullopt);
+  EXPECT_TRUE(Show(both));
 }
 
 // In these tests, each restart may have been a power failure.

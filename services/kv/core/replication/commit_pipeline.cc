@@ -90,17 +90,17 @@ void CommitPipeline::EndFlush(uint64_t commit, uint64_t now_ms) {
 }
 
 template <typename Item>
-void CommitPipeline::Release(std::deque<Held<Item>>* held, std::vector<Item>* released) const {
+void CommitPipeline::TakeFlushed(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const {
   for (; !held->empty() && held->front().commit <= flushed_; held->pop_front())
-    released->push_back(std::move(held->front().item));
+    sendable->push_back(std::move(held->front().item));
 }
 
-CommitPipeline::Released CommitPipeline::TakeReleased() {
-  Released released;
-  for (PeerQueue& queue : peers_) Release(&queue.messages, &released.messages);
-  Release(&answers_, &released.answers);
-  Release(&replies_, &released.replies);
-  return released;
+CommitPipeline::Sendable CommitPipeline::TakeSendable() {
+  Sendable sendable;
+  for (PeerQueue& queue : peers_) TakeFlushed(&queue.messages, &sendable.messages);
+  TakeFlushed(&answers_, &sendable.answers);
+  TakeFlushed(&replies_, &sendable.replies);
+  return sendable;
 }
 
 bool CommitPipeline::IsBlocked() const {
@@ -114,7 +114,7 @@ bool CommitPipeline::IsBlocked() const {
 bool CommitPipeline::HasStalled(uint64_t now_ms) const {
   if (flushes_.empty()) return false;
   const uint64_t bytes = flushes_.front().committed_bytes - flushed_bytes_;
-  return now_ms >= progress_ms_ + kStallMs + bytes / kSlowDiskBytesPerMs;
+  return now_ms >= progress_ms_ + PatienceMs(bytes);
 }
 
 uint64_t CommitPipeline::NextTimeoutMs(uint64_t now_ms) const {

@@ -16,13 +16,6 @@
 // Nothing leaves before an earlier commit with Urgency::kMustBeStable is flushed, and nothing waits for one
 // with Urgency::kCleanUp. The Syncs for a peer, the answers and the replies each keep their order.
 //
-//   Output output = replica.TakeOutput();
-//   pipeline.Commit(&output);
-//   do {
-//     // Report finished flushes with EndFlush, start the one of BeginFlush, and send TakeReleased().
-//   } while (pipeline.IsBlocked());
-//   // Act on the rest of `output`, and run the next group.
-//
 // Pure; not thread-safe. Only EndFlush and the const functions may run within a group. Times are those of
 // Replica::Begin.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_COMMIT_PIPELINE_H_
@@ -45,11 +38,11 @@ class CommitPipeline {
  public:
   // With a second flush, a write need not wait for the end of one that has begun without it.
   static constexpr size_t kFlushesMax = 2;
-  // A disk that completes no flush for this time has stalled. A large flush gets more time.
+  // A disk that completes no flush for this time has stalled. A large flush gets the time of 4 MB/s, too.
   static constexpr uint64_t kStallMs = 2000;
-  static constexpr uint64_t kSlowDiskBytesPerMs = 4000;
+  static constexpr uint64_t PatienceMs(uint64_t bytes) { return kStallMs + bytes / 4000; }
 
-  struct Released {
+  struct Sendable {
     std::vector<OutgoingMessage> messages;
     std::vector<OutgoingAnswer> answers;
     std::vector<Reply> replies;
@@ -68,7 +61,7 @@ class CommitPipeline {
   // Reports the success of a flush. It takes effect once the earlier flushes have succeeded, too.
   void EndFlush(uint64_t commit, uint64_t now_ms);
   // Returns the output that may leave now. Drops the Syncs of connections that have ended meanwhile.
-  Released TakeReleased();
+  Sendable TakeSendable();
 
   // Batches that are not empty are numbered from 1 on. The latest one on stable storage:
   uint64_t flushed() const { return flushed_; }
@@ -108,7 +101,7 @@ class CommitPipeline {
   void RaiseRequirements(const Output& output);
   void Hold(Output* output);
   template <typename Item>
-  void Release(std::deque<Held<Item>>* held, std::vector<Item>* released) const;
+  void TakeFlushed(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const;
 
   Replica* const replica_;
   Storage* const storage_;

@@ -48,7 +48,7 @@ class PipelineTest : public ::testing::Test {
       RunGroup([] {});
       Flush();
     }
-    Released();
+    Sendable();
   }
 
   Output OutputOf(absl::FunctionRef<void()> inputs) {
@@ -89,14 +89,14 @@ class PipelineTest : public ::testing::Test {
   void Flush() { EndFlush(BeginFlush()); }
 
   // Names the output that may leave now, as in kAll.
-  std::string Released() {
-    const CommitPipeline::Released released = pipeline_->TakeReleased();
+  std::string Sendable() {
+    const CommitPipeline::Sendable sendable = pipeline_->TakeSendable();
     std::vector<std::string> names;
-    for (const OutgoingMessage& each : released.messages)
+    for (const OutgoingMessage& each : sendable.messages)
       names.push_back(each.peer == kInSyncPeer ? "push" : "sync");
-    for (const OutgoingAnswer& each : released.answers)
+    for (const OutgoingAnswer& each : sendable.answers)
       names.push_back(each.to == "primary" ? "confirmation" : "answer");
-    names.insert(names.end(), released.replies.size(), "reply");
+    names.insert(names.end(), sendable.replies.size(), "reply");
     return absl::StrJoin(names, " ");
   }
   bool IsVisible() const { return pipeline_->awaited() <= pipeline_->flushed(); }
@@ -113,12 +113,12 @@ TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFlush) {
   Write();
   const uint64_t flush = BeginFlush();
   EXPECT_EQ(flush, awaited);
-  EXPECT_EQ(Released(), "push");
+  EXPECT_EQ(Sendable(), "push");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
   EXPECT_NE(replica_->confirmable(), replica_->version_vector());
   EndFlush(flush);
-  EXPECT_EQ(Released(), "sync confirmation answer reply");
+  EXPECT_EQ(Sendable(), "sync confirmation answer reply");
   EXPECT_TRUE(IsVisible());
   EXPECT_EQ(replica_->confirmable(), replica_->version_vector());
 }
@@ -126,7 +126,7 @@ TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFlush) {
 TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
   Start(Durability::kInterval);
   Write();
-  EXPECT_EQ(Released(), kAll);
+  EXPECT_EQ(Sendable(), kAll);
   EXPECT_TRUE(IsVisible());
   EXPECT_EQ(pipeline_->awaited_by_next_writes(), 0u);
   EXPECT_EQ(replica_->confirmable(), replica_->version_vector());
@@ -142,21 +142,21 @@ TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
 TEST_F(PipelineTest, AGroupWithoutChangesWaitsOnlyForEarlierCommits) {
   Start(Durability::kSync);
   RunGroup([] {});
-  EXPECT_EQ(Released(), kAll);
+  EXPECT_EQ(Sendable(), kAll);
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_ + 60'000), std::nullopt);
   Write();
   const uint64_t flush = BeginFlush();
   RunGroup([] {});
-  EXPECT_EQ(Released(), "push push");
+  EXPECT_EQ(Sendable(), "push push");
   EndFlush(flush);
-  EXPECT_EQ(Released(), "sync sync confirmation answer confirmation answer reply reply");
+  EXPECT_EQ(Sendable(), "sync sync confirmation answer confirmation answer reply reply");
 }
 
 TEST_F(PipelineTest, LeavesTheReplyToAnUndoableWriteToItsCaller) {
   Start(Durability::kSync);
   EXPECT_EQ(Write(UndoablePut()).replies.size(), 1u);
   Flush();
-  EXPECT_EQ(Released(), "push sync confirmation answer");
+  EXPECT_EQ(Sendable(), "push sync confirmation answer");
   EXPECT_TRUE(Write().replies.empty());
 }
 
@@ -164,9 +164,9 @@ TEST_F(PipelineTest, LeavesTheReplyToAnUndoableWriteToItsCaller) {
 TEST_F(PipelineTest, PushesAnIncrementWithARequestIdOnlyAfterItsFlush) {
   Start(Durability::kSync);
   Write({1, {{"n", action::Increment{1}}}, "request"});
-  EXPECT_EQ(Released(), "");
+  EXPECT_EQ(Sendable(), "");
   Flush();
-  EXPECT_EQ(Released(), kAll);
+  EXPECT_EQ(Sendable(), kAll);
 }
 
 TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
@@ -174,12 +174,12 @@ TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
   const uint64_t limit = Limit();
   Follow(limit + 1);
   const uint64_t flush = BeginFlush();
-  EXPECT_EQ(Released(), "push confirmation");
+  EXPECT_EQ(Sendable(), "push confirmation");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
   EXPECT_EQ(Limit(), limit);
   EndFlush(flush);
-  EXPECT_EQ(Released(), "sync answer reply");
+  EXPECT_EQ(Sendable(), "sync answer reply");
   EXPECT_GT(Limit(), limit + 1);
 }
 
@@ -188,7 +188,7 @@ TEST_F(PipelineTest, ReservesAheadSoThatNoOutputWaits) {
   const uint64_t limit = Limit();
   while (replica_->local_state().clock_limit == limit) {
     Write();
-    ASSERT_EQ(Released(), kAll);
+    ASSERT_EQ(Sendable(), kAll);
   }
   Flush();
   EXPECT_GT(Limit(), limit);
@@ -204,9 +204,9 @@ TEST_F(PipelineTest, AnOutputWaitsForTheFirstReservationThatCoversIt) {
   Follow(1'000'000);
   EndFlush(first);
   EXPECT_EQ(Limit(), reserved);
-  EXPECT_EQ(pipeline_->TakeReleased().replies.size(), 2u);
+  EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 2u);
   Flush();
-  EXPECT_EQ(pipeline_->TakeReleased().replies.size(), 1u);
+  EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
 }
 
 TEST_F(PipelineTest, AnUrgentCommitHoldsAllOutputAndTheNextGroup) {
@@ -214,10 +214,10 @@ TEST_F(PipelineTest, AnUrgentCommitHoldsAllOutputAndTheNextGroup) {
   const auto expect_urgent = [&](const char* what, absl::FunctionRef<void()> inputs) {
     SCOPED_TRACE(what);
     RunGroup(inputs);
-    EXPECT_EQ(Released(), "");
+    EXPECT_EQ(Sendable(), "");
     EXPECT_TRUE(pipeline_->IsBlocked());
     Flush();
-    EXPECT_EQ(Released(), kAll);
+    EXPECT_EQ(Sendable(), kAll);
     EXPECT_FALSE(pipeline_->IsBlocked());
   };
   expect_urgent("the first group", [] {});
@@ -231,12 +231,12 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   replica_->LogUndoableWrites(true);
   Write(UndoablePut());
   Flush();
-  Released();
+  Sendable();
   const auto confirm = [&] { replica_->Confirm(replica_->last_undoable_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
-  Released();
+  Sendable();
   ASSERT_FALSE(RunGroup([&] { replica_->LogUndoableWrites(false); }).batch.empty());
-  EXPECT_EQ(Released(), kAll);
+  EXPECT_EQ(Sendable(), kAll);
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
   EXPECT_NE(pipeline_->BeginFlush(now_ms_ + replica_->options().flush_interval_ms), std::nullopt);
 }
@@ -246,12 +246,12 @@ TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
   replica_->LogUndoableWrites(true);
   Write(UndoablePut());
   Flush();
-  Released();
+  Sendable();
   RunGroup([&] {
     replica_->Confirm(replica_->last_undoable_counter());
     replica_->Propose(Put());
   });
-  EXPECT_EQ(Released(), "push");
+  EXPECT_EQ(Sendable(), "push");
 }
 
 TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {
@@ -269,7 +269,7 @@ TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
   EndFlush(first);
   EXPECT_EQ(replica_->durable_version_vector(), covered);
-  EXPECT_EQ(pipeline_->TakeReleased().replies.size(), 1u);
+  EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
   EXPECT_EQ(BeginFlush(), second + 2);
 }
 
@@ -280,10 +280,10 @@ TEST_F(PipelineTest, AFlushTakesEffectOnlyAfterTheEarlierOne) {
   const uint64_t first = BeginFlush();
   Write();
   Flush();
-  EXPECT_EQ(Released(), "push push");
+  EXPECT_EQ(Sendable(), "push push");
   EXPECT_EQ(replica_->durable_version_vector(), durable);
   EndFlush(first);
-  const std::vector<Reply> replies = pipeline_->TakeReleased().replies;
+  const std::vector<Reply> replies = pipeline_->TakeSendable().replies;
   ASSERT_EQ(replies.size(), 2u);
   EXPECT_LT(replies[0].result->version, replies[1].result->version);
 }
@@ -293,27 +293,27 @@ TEST_F(PipelineTest, ASyncDoesNotOvertakeAnEarlierOneForItsPeer) {
   Write();
   replica_->SetFollowerState(kOtherPeer, FollowerState::kInSync);
   Write();
-  EXPECT_EQ(Released(), "push push");
+  EXPECT_EQ(Sendable(), "push push");
 }
 
 TEST_F(PipelineTest, AnAnswerDoesNotOvertakeAnEarlierOne) {
   Start(Durability::kInterval);
   Follow(10'000);
   RunGroup([] {});
-  EXPECT_EQ(Released(), "push push confirmation");
+  EXPECT_EQ(Sendable(), "push push confirmation");
 }
 
 TEST_F(PipelineTest, DropsTheSyncsOfAConnectionThatHasEnded) {
   Start(Durability::kSync);
   RunGroup([&] { replica_->LinkUp(kOtherPeer); });
   Write();
-  Released();
+  Sendable();
   RunGroup([&] {
     replica_->LinkDown(kOtherPeer, "the connection is lost");
     replica_->LinkUp(kOtherPeer);
   });
   Flush();
-  EXPECT_EQ(Released(), "push sync confirmation answer confirmation answer reply reply");
+  EXPECT_EQ(Sendable(), "push sync confirmation answer confirmation answer reply reply");
 }
 
 TEST_F(PipelineTest, BlocksWhileManyOutputsOrBytesWait) {
@@ -323,7 +323,7 @@ TEST_F(PipelineTest, BlocksWhileManyOutputsOrBytesWait) {
   Commit(std::move(output));
   EXPECT_TRUE(pipeline_->IsBlocked());
   Flush();
-  Released();
+  Sendable();
   Write();
   ASSERT_FALSE(pipeline_->IsBlocked());
   for (int i = 0; i < 40 && !pipeline_->IsBlocked(); ++i) Write(Put(500'000));
@@ -359,7 +359,7 @@ TEST_F(PipelineTest, NothingOfAFailedCommitTakesEffect) {
   });
   storage_.FailNextCommits(absl::UnavailableError("no disk"));
   EXPECT_EQ(pipeline_->Commit(&output), absl::UnavailableError("no disk"));
-  EXPECT_EQ(Released(), "");
+  EXPECT_EQ(Sendable(), "");
   EXPECT_EQ(Limit(), limit);
   EXPECT_EQ(replica_->durable_version_vector(), durable);
 }

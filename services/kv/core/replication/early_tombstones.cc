@@ -27,7 +27,7 @@ bool EarlyTombstones::IsPeerFull(uint64_t now_ms) const {
 }
 
 absl::StatusOr<EarlyTombstones::Chunk> EarlyTombstones::Next(
-    const StoreReader& store, uint64_t stable, uint64_t counter_max, uint64_t bytes_max,
+    const StoreReader& store, uint64_t stable, uint64_t bytes_max,
     absl::FunctionRef<bool(const Timestamp&)> is_needed) {
   constexpr size_t kVisitsMax = 1000;
   is_due_ = false;
@@ -35,9 +35,7 @@ absl::StatusOr<EarlyTombstones::Chunk> EarlyTombstones::Next(
   end_ = std::max(accepted_end_, EncodeTombstoneKey(stable + 1, ""));
   Chunk chunk;
   VersionReader versions(&store);
-  const std::string limit =
-      counter_max == UINT64_MAX ? "" : std::max(end_, EncodeTombstoneKey(counter_max + 1, ""));
-  const auto cursor = store.Scan(Space::kTombstones, end_, limit);
+  const auto cursor = store.Scan(Space::kTombstones, end_, "");
   for (size_t visits = 0; cursor->Valid() && visits < kVisitsMax && chunk.bytes < bytes_max; cursor->Next()) {
     absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
     if (!entry.ok()) return entry.status();

@@ -35,10 +35,10 @@ class EarlyTombstones {
   // Whether the peer has refused a message for lack of room in the last seconds.
   bool IsPeerFull(uint64_t now_ms) const;
   bool IsDue() const { return is_due_; }
-  // Reads the tombstones above the stable counter, and up to counter_max, that follow the last accepted
-  // chunk. Errors are the store's.
-  absl::StatusOr<Chunk> Next(const StoreReader& store, uint64_t stable, uint64_t counter_max,
-                             uint64_t bytes_max, absl::FunctionRef<bool(const Timestamp&)> is_needed);
+  // Reads the tombstones above the stable counter that follow the last accepted chunk.
+  // Errors are the store's.
+  absl::StatusOr<Chunk> Next(const StoreReader& store, uint64_t stable, uint64_t bytes_max,
+                             absl::FunctionRef<bool(const Timestamp&)> is_needed);
   // Call it with the sequence number of the chunk's message.
   void RecordSent(uint64_t sequence) { sequence_ = sequence; }
 

@@ -19,6 +19,7 @@ std::optional<uint64_t> SendWindow::Acknowledge(uint64_t sequence) {
   while (!in_flight_.empty() && in_flight_.front().sequence <= sequence) {
     sent_ms = in_flight_.front().sent_ms;
     bytes_ -= in_flight_.front().bytes;
+    acknowledged_bytes_ += in_flight_.front().bytes;
     in_flight_.pop_front();
   }
   LAMPPOST_CHECK(!in_flight_.empty() || bytes_ == 0, "an empty window has no bytes");

@@ -58,6 +58,7 @@ class SendWindow {
   size_t messages() const { return in_flight_.size(); }
   bool IsAnswered(uint64_t sequence) const { return empty() || sequence < in_flight_.front().sequence; }
   uint64_t bytes() const { return bytes_; }
+  uint64_t acknowledged_bytes() const { return acknowledged_bytes_; }  // In total.
   uint64_t last_sequence() const { return last_sequence_; }
   uint64_t last_sent_ms() const { return last_sent_ms_; }
 
@@ -70,6 +71,7 @@ class SendWindow {
 
   std::deque<Message> in_flight_;  // Consecutive sequence numbers that end with last_sequence_.
   uint64_t bytes_ = 0;             // The sum over in_flight_.
+  uint64_t acknowledged_bytes_ = 0;
   uint64_t last_sequence_ = 0;
   uint64_t last_sent_ms_ = 0;
 };

@@ -770,16 +770,6 @@ absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
   return absl::OkStatus();
 }
 
-absl::Status Replica::CommitAndFlush(const Output& output, Storage* storage) {
-  WriteBatch batch = output.batch;
-  absl::Status status = Commit(&batch, storage);
-  if (status.ok() && !output.batch.empty()) status = storage->Flush();
-  if (!status.ok()) return status;
-  clock()->Reserve(output.clock_limit);
-  Flushed(version_vector());
-  return absl::OkStatus();
-}
-
 // While deletions are rejected, the searches pause or can wait.
 uint64_t Replica::NextTimeoutMs() const {
   const uint64_t send_ms = sender_.NextTimeoutMs();

@@ -1,6 +1,6 @@
 // A replica: the complete logic of a node, as a state machine. Its only I/O is on the store.
 //
-// One thread (or the simulator) drives it in groups:
+// RawNode drives it in groups:
 //
 //   replica.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
 //   replica.Propose(…); replica.Receive(…); …          // Any number of inputs.
@@ -131,8 +131,6 @@ class Replica {
   uint64_t last_undoable_counter() const { return writer_.last_undoable_counter(); }
   // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
   bool HasUnconfirmed() const { return data_.HasUnconfirmed(); }
-  // For a node that may undo writes; see Sender.
-  void HoldCatchUps(bool holds) { sender_.HoldCatchUps(holds); }
   // For a primary: see Sender for what its followers get. REQUIRES: peer < peers().size().
   void SetFollowerState(PeerIndex peer, FollowerState state) {
     members_.mutable_peer(peer)->set_follower_state(state);
@@ -174,8 +172,6 @@ class Replica {
   // begins, version_vector() describes the committed data. After an error, use neither the replica nor the
   // storage. The storage may consume the batch.
   absl::Status Commit(WriteBatch* batch, Storage* storage);
-  // For an owner without a CommitPipeline: also flushes, so that all of the output may leave afterwards.
-  absl::Status CommitAndFlush(const Output& output, Storage* storage);
 
   // Returns how long the next group may wait for inputs: 0 if there is work to continue, such as the next
   // chunk for a peer, and a few milliseconds while new writes are being collected.

@@ -113,18 +113,5 @@ TEST_F(FollowerTest, TakesACatchUpOnlyAfterItHasLearnedOfItsDrop) {
   EXPECT_EQ(KeysAt(kB), written_);
 }
 
-TEST_F(FollowerTest, IsNeverBehindTheCatchUpOfAnotherPeer) {
-  cluster_.Disconnect(kA, kC);
-  cluster_.Pause(kB);
-  Write(3, 10);
-  cluster_.Resume(kC);
-  Replicate();
-  EXPECT_EQ(KeysAt(kC), 0);
-
-  cluster_.Resume(kB);
-  Replicate();
-  EXPECT_EQ(KeysAt(kC), written_);
-}
-
 }  // namespace
 }  // namespace lamppost::kv

@@ -184,34 +184,21 @@ void Sender::AwaitFence(Peer* peer) {
   link.IgnoreAnswersInFlight();
 }
 
-// Returns the counter up to which the peers in this state or a later one have this node's writes. Without
-// such peers, returns UINT64_MAX.
-uint64_t Sender::ConfirmedBy(FollowerState least) const {
-  uint64_t confirmed = UINT64_MAX;
+// Returns the counter up to which the follower has this node's writes, or UINT64_MAX without a follower.
+uint64_t Sender::ConfirmedByFollower() const {
   for (const Peer& peer : peers()) {
-    if (peer.follower_state() >= least)
-      confirmed = std::min(confirmed, peer.report().version_vector.At(node_->me()));
+    if (peer.follower_state() != FollowerState::kOut) return peer.report().version_vector.At(node_->me());
   }
-  return confirmed;
+  return UINT64_MAX;
 }
 
 bool Sender::IsCongested() const {
   return backlog_bytes_ + own_bytes_ >= kCongestedWindows * options_.window_bytes &&
-         ConfirmedBy(FollowerState::kJoining) < last_added_;
-}
-
-// Returns the greatest counter of this node that the peer may get from the store. Suppose that the peer got
-// half of an event which the in-sync replicas lack, and that this node died. The peer would pass that half on
-// to the next primary, and no node could complete it.
-uint64_t Sender::CatchUpBoundFor(const Peer& peer) const {
-  const uint64_t confirmed = ConfirmedBy(FollowerState::kInSync);
-  return peer.follower_state() == FollowerState::kInSync || confirmed >= last_added_ ? UINT64_MAX : confirmed;
+         ConfirmedByFollower() < last_added_;
 }
 
 bool Sender::MaySendChunk(const Peer& peer) const {
-  const OutgoingLink& link = peer.link();
-  return !link.IsReading() && HasRoom(peer) &&
-         (link.HasOpenRound() ? link.own_sent() <= CatchUpBoundFor(peer) : !holds_catch_ups_);
+  return !peer.link().IsReading() && HasRoom(peer);
 }
 
 bool Sender::HasRoom(const Peer& peer) const {
@@ -260,7 +247,7 @@ void Sender::TrimBacklog() {
       sent = std::min(sent, peer.link().own_sent());
   }
   const uint64_t bytes_max = kBacklogWindows * options_.window_bytes;
-  const uint64_t confirmed = ConfirmedBy(FollowerState::kJoining);
+  const uint64_t confirmed = ConfirmedByFollower();
   while (!backlog_.empty() && (backlog_.front().to <= sent || backlog_bytes_ > bytes_max)) {
     if (backlog_.front().to > confirmed && !IsBacklogOverfull()) break;
     backlog_start_ = backlog_.front().to;
@@ -509,7 +496,7 @@ void Sender::SendEarlyTombstones(Peer* peer) {
   EarlyTombstones* const tombstones = peer->mutable_link()->mutable_early_tombstones();
   const VersionVector& known = peer->report().version_vector;
   absl::StatusOr<EarlyTombstones::Chunk> chunk = tombstones->Next(
-      *data_->Snapshot(), members_->Stable(), CatchUpBoundFor(*peer), options_.chunk_bytes,
+      *data_->Snapshot(), members_->Stable(), options_.chunk_bytes,
       [&](const Timestamp& write) { return !known.Covers(write) && data_->version_vector().Covers(write); });
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
   if (chunk->entries.empty() && chunk->last) return;

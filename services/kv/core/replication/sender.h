@@ -45,8 +45,6 @@ class Sender {
   void Continue(bool is_receiving);
   // Reacts to an answer that has passed Membership::AcceptAnswer.
   void HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving);
-  // While set, no round of a catch-up begins.
-  void HoldCatchUps(bool holds) { holds_catch_ups_ = holds; }
   // Call one of these after this node was removed or has started a new incarnation.
   void RestartCatchUps();
   void StartIncarnation();
@@ -89,8 +87,7 @@ class Sender {
   void CompletePush();
   void TrimBacklog();
   bool IsBacklogOverfull() const;
-  uint64_t ConfirmedBy(FollowerState least) const;
-  uint64_t CatchUpBoundFor(const Peer& peer) const;
+  uint64_t ConfirmedByFollower() const;
   bool MaySendChunk(const Peer& peer) const;
 
   void Resume(Peer* peer);
@@ -123,7 +120,6 @@ class Sender {
   Group* const group_;
   std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
   uint64_t own_bytes_ = 0;                // The approximate size of own_writes_.
-  bool holds_catch_ups_ = false;
   uint64_t added_bytes_ = 0;
   uint64_t last_added_ = 0;     // The counter of the latest write of this process and incarnation.
   std::deque<Push> backlog_;    // Pushes that some peer may still need, the oldest first.

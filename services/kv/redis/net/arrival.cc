@@ -44,7 +44,7 @@ class Arrival final : public Channel {
     if (is_closed_) return;
     if (IsCutOff()) return Close();
     const Route& route = port_->route();
-    if (stage_ == Stage::kOpening && (route.version != route_.version || route.node_id != route_.node_id)) {
+    if (stage_ == Stage::kOpening && route.version != route_.version) {
       cancel_opening_();
       stage_ = Stage::kWaiting;
       has_waited_ = true;
@@ -166,7 +166,6 @@ class Arrival final : public Channel {
     inbound_.member = preamble->sender;
     // Without a line in the log, because a member can reach this node a moment before the reverse holds.
     if (IsCutOff()) return Close();
-    is_second_hop_ = preamble->is_second_hop;
     if (is_verified) {
       inbound_.peer = std::move(preamble->client);
       inbound_.certificates = std::move(preamble->certificates);
@@ -206,11 +205,11 @@ class Arrival final : public Channel {
     route_ = port_->route();
     if (route_.kind == Route::Kind::kExecute || route_.kind == Route::Kind::kRefuse) return Accept();
     if (route_.kind != Route::Kind::kTunnel) return Wait(kRetryMaxMs);
-    if (tunnel_ && (is_second_hop_ || !route_.is_direct || route_.node_id == inbound_.member)) return Close();
+    if (tunnel_) return Close();  // The peer takes this node for its primary, and will notice.
     stage_ = Stage::kOpening;
     const Options& options = port_->hub()->options;
-    const Preamble preamble = {options.cluster,     route_.cluster_id, options.node_id,      route_.node_id,
-                               tunnel_.has_value(), inbound_.peer,     inbound_.certificates};
+    const Preamble preamble = {options.cluster, route_.cluster_id, options.node_id,
+                               route_.peer_id,  inbound_.peer,     inbound_.certificates};
     cancel_opening_ = port_->next_hop()->Open(
         preamble,
         [self = Share(this)](std::unique_ptr<ClientStream> stream) { self->OnOpened(std::move(stream)); });
@@ -258,7 +257,6 @@ class Arrival final : public Channel {
   Stage stage_ = Stage::kGreeting;
   char first_byte_ = 0;  // Shows whether a client uses TLS.
   std::string input_;    // The preamble while it arrives, or the requests of a refused client.
-  bool is_second_hop_ = false;
   bool has_waited_ = false;
   uint64_t retry_ms_ = kRetryMinMs;
   Route route_;  // For kOpening and kAccepting.

@@ -55,7 +55,7 @@ void Channel::CloseForLimit(const std::string& why) {
 }
 
 bool Channel::IsCutOff() const {
-  return !inbound_.member.empty() && std::ranges::count(port_->route().reached, inbound_.member) == 0;
+  return !inbound_.member.empty() && inbound_.member != port_->route().peer_id;
 }
 
 void Channel::TakeSeat() {
@@ -163,7 +163,7 @@ void Port::FollowRoute() {
   if (std::exchange(route_changes_, changes) == changes) return;
   route_ = hub_.route().route();
   next_hop_.ForgetRoute();
-  next_hop_.SetAddress(route_.address);
+  next_hop_.SetAddress(route_.kind == Route::Kind::kTunnel ? route_.peer_address : "");
   ForAll(&Channel::FollowRoute);
   ReportIfDrained();
 }

@@ -30,7 +30,6 @@ class Tunnel final : public Channel {
   Tunnel(Port* port, Inbound inbound, std::unique_ptr<ClientStream> outbound, const Route& route)
       : Channel(port, std::move(inbound)),
         route_version_(route.version),
-        next_hop_(route.node_id),
         outbound_(std::move(outbound)),
         requests_{inbound_.stream.get(), outbound_.get()},
         replies_{outbound_.get(), inbound_.stream.get()},
@@ -44,7 +43,7 @@ class Tunnel final : public Channel {
 
   void FollowRoute() override {
     const Route& route = port_->route();
-    if (route.version != route_version_ || route.node_id != next_hop_ || IsCutOff()) Close();
+    if (route.version != route_version_ || IsCutOff()) Close();
   }
 
   // The primary answers the complete requests, and then sends its end mark.
@@ -183,7 +182,6 @@ class Tunnel final : public Channel {
   }
 
   const uint64_t route_version_;
-  const std::string next_hop_;
   std::unique_ptr<ClientStream> outbound_;
   Direction requests_;
   Direction replies_;

@@ -18,19 +18,18 @@ constexpr size_t kClientAddressBytesMax = 128;
 
 std::string Preamble::Encode() const {
   return absl::StrCat(kPreambleFirstLine, "\n", cluster, "\n", absl::Hex(cluster_id), "\n", sender, "\n",
-                      receiver, "\n", is_second_hop ? 2 : 1, "\n", client, "\n", certificates) +
+                      receiver, "\n", client, "\n", certificates) +
          kPreambleEnd;
 }
 
 std::optional<Preamble> Preamble::Parse(absl::string_view bytes) {
   if (bytes.empty() || bytes.find(kPreambleEnd) != bytes.size() - 1) return std::nullopt;
   bytes.remove_suffix(1);
-  const std::vector<std::string> lines = absl::StrSplit(bytes, absl::MaxSplits('\n', 7));
+  const std::vector<std::string> lines = absl::StrSplit(bytes, absl::MaxSplits('\n', 6));
   uint64_t cluster_id = 0;
-  if (lines.size() != 8 || lines[0] != kPreambleFirstLine || !absl::SimpleHexAtoi(lines[2], &cluster_id) ||
-      (lines[5] != "1" && lines[5] != "2"))
+  if (lines.size() != 7 || lines[0] != kPreambleFirstLine || !absl::SimpleHexAtoi(lines[2], &cluster_id))
     return std::nullopt;
-  Preamble preamble = {lines[1], cluster_id, lines[3], lines[4], lines[5] == "2", lines[6], lines[7]};
+  Preamble preamble = {lines[1], cluster_id, lines[3], lines[4], lines[5], lines[6]};
   // The client's address appears in the log and in CLIENT LIST.
   if (preamble.sender.empty() || preamble.client.size() > kClientAddressBytesMax ||
       !std::ranges::all_of(preamble.client, absl::ascii_isgraph))

@@ -1,10 +1,8 @@
-// The beginning of a client's turn in a tunnel. A node connects to the members' port of the next hop, with
+// The beginning of a client's turn in a tunnel. A node connects to the members' port of its primary, with
 // TLS if it has a certificate, and sends
 //
-//   preamble = "LAMPPOST-TUNNEL 2" LF cluster LF id LF sender LF receiver LF hops LF client LF
-//              certificates NUL
+//   preamble = "LAMPPOST-TUNNEL 2" LF cluster LF id LF sender LF receiver LF client LF certificates NUL
 //   id       = the cluster's final id as a hexadecimal number; 0: none
-//   hops     = "1" | "2"
 //
 // The receiver answers with one of the two bytes below, or closes the connection. The client's bytes follow
 // as frames (frames.h). Once the sender has sent and received an end mark, it may send the next preamble.
@@ -33,9 +31,8 @@ struct Preamble {
   uint64_t cluster_id = 0;
   std::string sender;  // Node ids.
   std::string receiver;
-  bool is_second_hop = false;  // The sender passes on the tunnel of another node.
-  std::string client;          // Its address as gRPC writes it.
-  std::string certificates;    // Of the client (PEM), not verified.
+  std::string client;        // Its address as gRPC writes it.
+  std::string certificates;  // Of the client (PEM), not verified.
 
   std::string Encode() const;
   // Returns nothing unless the bytes are exactly one preamble.

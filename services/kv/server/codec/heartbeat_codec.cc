@@ -17,7 +17,7 @@ namespace lamppost::kv {
 namespace {
 
 static_assert(static_cast<int>(Role::kWaiting) == v1::FAILOVER_ROLE_UNSPECIFIED);
-static_assert(static_cast<int>(Role::kIndependent) == v1::FailoverRole_MAX);
+static_assert(static_cast<int>(Role::kReplica) == v1::FailoverRole_MAX);
 static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::ServiceLevel_MAX);
 
 // Returns the part of the message that is invalid, or null.
@@ -37,8 +37,7 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
   if (url.size() > kUrlBytesMax || !std::ranges::all_of(url, absl::ascii_isgraph)) return "witness";
   if (!v1::FailoverRole_IsValid(message.role())) return "role";
   if (!v1::ServiceLevel_IsValid(message.service_level())) return "service level";
-  const bool needs_leader =
-      message.role() != v1::FAILOVER_ROLE_UNSPECIFIED && message.role() != v1::FAILOVER_ROLE_INDEPENDENT;
+  const bool needs_leader = message.role() != v1::FAILOVER_ROLE_UNSPECIFIED;
   if ((needs_leader || message.has_leader()) && !is_node(message.leader())) return "leader";
   if (!message.successor().empty() && !CheckNodeId(message.successor()).ok()) return "successor";
   const auto& in_sync = message.epoch_in_sync();
@@ -60,6 +59,8 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
 void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   lamppost::ToProto(Timestamp{0, heartbeat.sender}, message->mutable_clock());
   message->set_cluster(heartbeat.cluster);
+  message->set_cluster_id(heartbeat.cluster_id);
+  message->set_busy(heartbeat.is_busy);
   message->set_boot_id(heartbeat.boot_id);
   message->set_sequence(heartbeat.sequence);
   message->set_sent_ms(heartbeat.sent_ms);
@@ -77,7 +78,6 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_fence(state.fence);
   message->set_service_level(static_cast<v1::ServiceLevel>(state.service_level));
   message->set_in_sync(state.is_in_sync);
-  message->set_may_undo(state.may_undo);
   message->set_stopping(state.is_stopping);
   message->set_successor(state.successor);
   message->set_claims(state.claims);
@@ -92,6 +92,8 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   Heartbeat heartbeat;
   heartbeat.sender = lamppost::FromProto(message.clock()).origin;
   heartbeat.cluster = message.cluster();
+  heartbeat.cluster_id = message.cluster_id();
+  heartbeat.is_busy = message.busy();
   heartbeat.boot_id = message.boot_id();
   heartbeat.sequence = message.sequence();
   heartbeat.sent_ms = message.sent_ms();
@@ -109,7 +111,6 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   state.fence = message.fence();
   state.service_level = static_cast<ServiceLevel>(message.service_level());
   state.is_in_sync = message.in_sync();
-  state.may_undo = message.may_undo();
   state.is_stopping = message.stopping();
   state.successor = message.successor();
   state.claims = message.claims();

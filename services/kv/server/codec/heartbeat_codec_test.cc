@@ -15,6 +15,7 @@ Heartbeat SampleHeartbeat() {
   const Origin b = {"B", 2};
   return {.sender = b,
           .cluster = "test",
+          .cluster_id = 16,
           .boot_id = 3,
           .sequence = 4,
           .sent_ms = 5,
@@ -29,10 +30,10 @@ Heartbeat SampleHeartbeat() {
                     ServiceLevel::kImpaired,
                     true,
                     true,
-                    true,
                     "C",
                     {"http://w:8000", 14, 15}},
-          .version_vector = {{a, 11}, {b, 12}}};
+          .version_vector = {{a, 11}, {b, 12}},
+          .is_busy = true};
 }
 
 TEST(HeartbeatCodecTest, KeepsEveryField) {
@@ -48,6 +49,8 @@ TEST(HeartbeatCodecTest, KeepsEveryField) {
                          got->lease_ms}),
             (std::vector<uint64_t>{3, 4, 5, 6, 7, 8}));
   EXPECT_EQ(got->timeout_ms, 3000u);
+  EXPECT_EQ(got->cluster_id, 16u);
+  EXPECT_TRUE(got->is_busy);
   EXPECT_TRUE(got->state == sent.state);
   EXPECT_TRUE(got->version_vector == sent.version_vector);
 }

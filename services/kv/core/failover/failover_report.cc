@@ -1,0 +1,134 @@
+#include "services/kv/core/failover/failover_report.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+
+namespace lamppost::kv {
+namespace {
+
+std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
+  std::vector<std::string> ids;
+  for (const Origin& node : nodes) ids.push_back(node.node_id);
+  return ids;
+}
+
+}  // namespace
+
+FailoverReport::FailoverReport(const FailoverOptions* options, const Replica* replica,
+                               const FailureDetector* detector)
+    : options_(*options), replica_(*replica), detector_(*detector) {
+  status_.detail = "the node has started, and asks the other members for their primary";
+}
+
+void FailoverReport::Say(std::string line, Severity severity) {
+  status_.detail = line;
+  Log(std::move(line), severity);
+}
+
+void FailoverReport::Log(std::string line, Severity severity) {
+  (severity == Severity::kWarning ? warnings_ : notes_).push_back(std::move(line));
+}
+
+void FailoverReport::SayEpoch(const Epoch& epoch, absl::string_view why, Severity severity) {
+  Say(absl::StrCat("epoch ", epoch.number, " has the primary ", epoch.primary.node_id,
+                   " and the in-sync set ", absl::StrJoin(NodeIdsOf(epoch.in_sync), ","), ": ", why),
+      severity);
+}
+
+void FailoverReport::SayOtherPrimary(const std::string& node_id) {
+  ++status_.primaries_met;
+  Say(absl::StrCat("has met the primary ", node_id,
+                   " after a cut; their writes merge now, and 'lamppost conflicts' lists those that lose"),
+      Severity::kWarning);
+}
+
+void FailoverReport::LogUndo(const absl::StatusOr<size_t>& keys) {
+  if (!keys.ok()) {
+    warnings_.push_back(
+        absl::StrCat("cannot undo its unconfirmed writes, so they merge: ", keys.status().message()));
+  } else if (*keys > 0) {
+    status_.undone_keys += *keys;
+    warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys,
+                                     *keys == 1 ? " key" : " keys",
+                                     ", because the new primary lacks them; see 'lamppost conflicts'"));
+  }
+}
+
+void FailoverReport::Update(const Situation& situation) {
+  const ElectionState& state = situation.state;
+  status_.primary = situation.has_primary ? state.leader.node_id : "";
+  status_.epoch = state.epoch.number;
+  status_.in_sync = NodeIdsOf(state.epoch.in_sync);
+  status_.is_ready |= situation.is_ready;
+  UpdateWitness(situation);
+  if (!situation.refuses && situation.waits_for_timer_ms < detector_.timeout_ms()) return;
+  std::string line = situation.refuses ? WhyRefuses(situation) : WhyClientsWait();
+  if (line != status_.detail) Say(std::move(line), Severity::kWarning);
+}
+
+// Most problems end within a moment, so the log gets only those that last for the timeout.
+void FailoverReport::UpdateWitness(const Situation& situation) {
+  if (situation.witness == nullptr) {
+    const Contact* const peer = detector_.peer();
+    status_.witness.reset();
+    if (peer == nullptr || peer->state().witness.url.empty()) return;
+    status_.witness.emplace().problem =
+        absl::StrCat(peer->node_id(), " has the witness ", peer->state().witness.url,
+                     ", but this node has none; give both nodes the same --redis-witness");
+    return;
+  }
+  if (!status_.witness) status_.witness.emplace();
+  const uint64_t now_ms = detector_.running_ms();
+  const std::string previous = std::move(status_.witness->problem);
+  situation.witness->FillStatus(situation.has_in_sync_peer, &*status_.witness);
+  const std::string& problem = status_.witness->problem;
+  if (problem != previous) problem_since_ms_ = now_ms;
+  if (problem == logged_problem_ || (!problem.empty() && now_ms - problem_since_ms_ < options_.timeout_ms))
+    return;
+  logged_problem_ = problem;
+  if (problem.empty()) return Log("the witness names both nodes, so either of them may fail");
+  Log(absl::StrCat("the loss of a node could stop the service: ", problem), Severity::kWarning);
+}
+
+std::string FailoverReport::WhyRefuses(const Situation& situation) const {
+  if (detector_.HasTooManyMembers()) return absl::StrCat("may not serve Redis clients: ", kTooManyMembers);
+  std::string why = situation.witness->WhyNoClaim();
+  if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
+  if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
+  if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";
+  if (why.empty()) why = "its claim at the witness has not succeeded yet";
+  const bool may_be_off = detector_.peer() == nullptr && !detector_.IsPeerBusy();
+  return absl::StrCat(
+      "may not serve Redis clients without the other node: ", why,
+      may_be_off ? "; only if the other node is off for good, see 'lamppost hand-over --force'" : "");
+}
+
+std::string FailoverReport::WhyClientsWait() const {
+  std::vector<std::string> names;
+  bool lacks_mode = false;
+  for (const Peer& peer : replica_.peers()) {
+    if (peer.is_retired()) continue;
+    names.push_back(peer.name());
+    lacks_mode |= peer.has_answered() && peer.report().fence == 0;
+  }
+  const std::string peer = absl::StrJoin(names, ",");
+  if (detector_.IsPeerBusy())
+    return absl::StrCat("Redis clients wait for ", peer, ", which is busy with a long command or commit");
+  if (detector_.peer() != nullptr)
+    return absl::StrCat("Redis clients wait until this node and ", peer,
+                        " have elected a primary with all writes");
+  const std::string limit =
+      options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
+  return absl::StrCat("Redis clients wait ", limit, "for ", peer, ", which ",
+                      lacks_mode ? "has no Redis port or another --redis-mode" : "may have newer writes",
+                      "; see --redis-wait");
+}
+
+void FailoverReport::WriteTo(Output* output) {
+  for (std::string& note : std::exchange(notes_, {})) output->notes.push_back(std::move(note));
+  for (std::string& warning : std::exchange(warnings_, {})) output->warnings.push_back(std::move(warning));
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,91 @@
+#include "services/kv/core/failover/failure_detector.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+
+namespace lamppost::kv {
+namespace {
+
+bool IsIdentified(const Peer& peer) {
+  return !peer.is_retired() && !peer.node_id().empty();
+}
+
+}  // namespace
+
+bool FailureDetector::HasTooManyMembers() const {
+  return absl::c_count_if(replica_.peers(), IsIdentified) > 1;
+}
+
+std::optional<PeerIndex> FailureDetector::OnlyPeer() const {
+  const auto peer = absl::c_find_if(replica_.peers(), IsIdentified);
+  if (peer == replica_.peers().end() || HasTooManyMembers()) return std::nullopt;
+  return peer - replica_.peers().begin();
+}
+
+bool FailureDetector::Receive(Heartbeat heartbeat) {
+  const std::optional<PeerIndex> index = OnlyPeer();
+  const Peer* const peer = index ? &replica_.peers()[*index] : nullptr;
+  const bool is_foreign = heartbeat.cluster != replica_.options().cluster ||
+                          ClusterId::FromFinal(heartbeat.cluster_id).IsForeignTo(replica_.cluster_id());
+  if (is_foreign || (peer != nullptr && peer->node_id() != heartbeat.sender.node_id)) return false;
+  // Suppose that this node starts while its peer stores a large command. The peer cannot answer Syncs, so its
+  // process stays unverified. But it is alive, and may have writes that this node lacks.
+  if (heartbeat.is_busy) busy_ms_ = running_ms_;
+  if (peer == nullptr || heartbeat.boot_id == 0 || heartbeat.boot_id != peer->report().boot_id) return false;
+
+  const bool is_new = contact_.latest.boot_id != heartbeat.boot_id;
+  if (is_new) {
+    contact_ = Contact();
+    is_reached_ = false;
+  }
+  if (heartbeat.sequence <= contact_.latest.sequence) return false;
+  const bool was_reached = contact_.reached_ms.has_value();
+  if (heartbeat.heard.boot_id != replica_.options().boot_id) {
+    heartbeat.heard = {};
+    heartbeat.lease_ms = 0;
+  }
+  if (heartbeat.heard.sent_ms > contact_.latest.heard.sent_ms) {
+    contact_.reached_ms = running_ms_;
+    contact_.lease_ms = heartbeat.sent_ms;
+  } else if (was_reached && heartbeat.sent_ms == contact_.latest.sent_ms &&
+             heartbeat.state == contact_.state()) {
+    contact_.reached_ms = running_ms_;  // The peer is storing a new state; see Failover::KeepAlive.
+  }
+  contact_.index = *index;
+  contact_.latest = std::move(heartbeat);
+  return is_new || (!was_reached && contact_.reached_ms);
+}
+
+void FailureDetector::Update(uint64_t now_ms) {
+  const uint64_t step_ms = now_ms - std::min(now_ms, updated_ms_.value_or(now_ms));
+  running_ms_ += std::min(step_ms, options_.step_max_ms());
+  updated_ms_ = now_ms;
+  const bool is_member = OnlyPeer() == contact_.index;
+  timeout_ms_ = std::max(options_.timeout_ms, is_member ? contact_.latest.timeout_ms : 0);
+  contact_.is_new = false;
+  const uint64_t boot_id = is_member ? replica_.peers()[contact_.index].report().boot_id : 0;
+  const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id);
+  is_reached_ = contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_;
+  if (!is_reached_) contact_.reached_ms.reset();
+}
+
+uint64_t FailureDetector::CounterAt(const Contact& contact, const Origin& origin) const {
+  return std::max(contact.latest.version_vector.At(origin),
+                  replica_.peers()[contact.index].report().version_vector.At(origin));
+}
+
+bool FailureDetector::Has(const Contact& contact, const VersionVector& writes) const {
+  return absl::c_all_of(writes, [&](const VersionVector::Entry& entry) {
+    return CounterAt(contact, entry.first) >= entry.second;
+  });
+}
+
+void FailureDetector::AddEcho(Heartbeat* heartbeat) const {
+  if (contact_.is_new) return;
+  heartbeat->heard = {contact_.latest.boot_id, contact_.latest.sent_ms};
+  heartbeat->lease_ms = contact_.lease_ms;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,89 @@
+// Tells whether this node reaches its peer, and keeps the peer's latest heartbeat.
+//
+// A node *reaches* its peer while the peer's heartbeats echo ever newer ones of the node, so both directions
+// must work. Timeouts use the *running time*, which skips the pauses and the long steps of this node. So only
+// silence that the node could have heard counts against its peer.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "services/kv/core/failover/heartbeat.h"
+#include "services/kv/core/failover/options.h"
+#include "services/kv/core/replication/replica.h"
+
+namespace lamppost::kv {
+
+// For people: what to do if FailureDetector::HasTooManyMembers.
+inline constexpr char kTooManyMembers[] =
+    "the fail-over serves one or two members, but there are more; use 'lamppost member remove', or "
+    "--redis-mode independent";
+
+// One process of the peer.
+struct Contact {
+  PeerIndex index = 0;
+  Heartbeat latest;
+  std::optional<uint64_t> reached_ms;  // The running time at which its timeout last began.
+  uint64_t lease_ms = 0;               // The sent_ms of the latest heartbeat whose echo has advanced.
+  bool is_new = true;                  // No Update has seen this process yet, so it gets no echo.
+
+  const Origin& origin() const { return latest.sender; }
+  const std::string& node_id() const { return latest.sender.node_id; }
+  const ElectionState& state() const { return latest.state; }
+};
+
+class FailureDetector {
+ public:
+  // Both must outlive this object.
+  FailureDetector(const FailoverOptions* options, const Replica* replica)
+      : options_(*options), replica_(*replica) {}
+
+  // Takes the state only of the process that answers at the peer's address. Returns whether that process is
+  // new or newly reached, and should therefore get a heartbeat at once.
+  bool Receive(Heartbeat heartbeat);
+  // Advances the running time, and decides whether the peer is reached. Call it after Receive, before the
+  // rest.
+  void Update(uint64_t now_ms);
+
+  uint64_t now_ms() const { return updated_ms_.value_or(0); }
+  uint64_t running_ms() const { return running_ms_; }
+  // The longer of the timeouts of this node and of the peer's latest known process, reached or not.
+  uint64_t timeout_ms() const { return timeout_ms_; }
+  // Null unless the peer was reached at the latest Update.
+  const Contact* peer() const { return is_reached_ ? &contact_ : nullptr; }
+  // The latest heartbeat, also of a process that has ended. Empty at first.
+  const Heartbeat& latest() const { return contact_.latest; }
+  // The running time at which the peer last said that it is in a long step, whether it was reached or not.
+  std::optional<uint64_t> busy_ms() const { return busy_ms_; }
+  bool IsPeerBusy() const { return busy_ms_ && running_ms_ - *busy_ms_ < timeout_ms_; }
+
+  // Returns the other member, if the node has identified exactly one. An entry of --peers that has never
+  // answered does not count, because it may be this node's own address.
+  std::optional<PeerIndex> OnlyPeer() const;
+  bool HasTooManyMembers() const;
+
+  // Whether the peer has committed these writes, by its heartbeats or its answers to Syncs.
+  bool Has(const Contact& contact, const VersionVector& writes) const;
+  uint64_t CounterAt(const Contact& contact, const Origin& origin) const;
+
+  // Fills in the echo of a heartbeat for the peer.
+  void AddEcho(Heartbeat* heartbeat) const;
+
+ private:
+  const FailoverOptions& options_;
+  const Replica& replica_;
+  Contact contact_;
+  bool is_reached_ = false;
+  std::optional<uint64_t> busy_ms_;
+  std::optional<uint64_t> updated_ms_;
+  uint64_t running_ms_ = 0;
+  uint64_t timeout_ms_ = options_.timeout_ms;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
