@@ -12,8 +12,12 @@
 
 namespace lamppost {
 
+uint64_t MonotonicUs() {
+  return std::chrono::steady_clock::now().time_since_epoch() / std::chrono::microseconds(1);
+}
+
 uint64_t MonotonicMs() {
-  return std::chrono::steady_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
+  return MonotonicUs() / 1000;
 }
 
 uint64_t UnixUs() {

@@ -8,6 +8,7 @@
 namespace lamppost {
 
 // The time of std::chrono::steady_clock, which never falls.
+uint64_t MonotonicUs();
 uint64_t MonotonicMs();
 // The time since 1970 by the wall clock, which may jump.
 uint64_t UnixUs();

@@ -15,14 +15,19 @@ constexpr uint64_t kSlowMs = 5000;
 // Longer than the wait of a node without a primary, and the longest delay before a readmission.
 constexpr uint64_t kSettleMs = 100'000;
 
+void CauseCommit(Node* node) {
+  if (!node->is_up()) return;
+  node->Propose({.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}},
+                [](const auto&) {});
+}
+
 }  // namespace
 
 bool Faults::Play() {
   for (const auto& node : cluster_->nodes) RestartLater(node.get(), run_->random.Below(300));
   if (!AwaitSettled()) return false;
   // A node that has never received a write counts as filling during its first catch-up.
-  cluster_->nodes.front()->Propose(
-      {.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}}, [](const auto&) {});
+  CauseCommit(cluster_->nodes.front().get());
   Wait(600);
   const bool is_chaos = run_->setup.weather == Weather::kChaos;
   if (is_chaos && run_->setup.has_witness) cluster_->witness.DelayAtRandom(run_->random.Pick({0, 0, 5, 30}));
@@ -61,7 +66,10 @@ void Faults::Strike() {
       {"hand-over", &Faults::HandOver, 2, Weather::kPromised},
       {"hang", &Faults::Hang, 6, Weather::kPromised},
       {"hang of the driver", &Faults::StallDriver, 4, Weather::kPromised},
-      {"long command", &Faults::RunLongCommand, 1, Weather::kPromised},
+      {"long command", &Faults::RunLongCommand, 2, Weather::kPromised},
+      {"long commit", &Faults::RunLongCommit, 2, Weather::kPromised},
+      {"stuck commit", &Faults::StallCommit, 1, Weather::kPromised},
+      {"restart during the peer's long step", &Faults::RestartDuringLongStep, 2, Weather::kPromised},
       {"slow disk", &Faults::SlowDisk, 2, Weather::kPromised},
       {"slow disks at all nodes", &Faults::SlowAllDisks, 1, Weather::kPromised},
       {"stuck disk", &Faults::StallDisk, 1, Weather::kPromised},
@@ -72,9 +80,8 @@ void Faults::Strike() {
       {"hang until the others are down", &Faults::WakeAlone, 2, Weather::kPromised},
       {"full disk", &Faults::FillDisk, 4, Weather::kDisks},
       {"empty or old disk", &Faults::ReplaceDisk, 4, Weather::kDisks},
-      {"cut", &Faults::Isolate, 5, Weather::kCuts},
+      {"cut", &Faults::Isolate, 9, Weather::kCuts},
       {"one-way cut", &Faults::CutOneWay, 3, Weather::kCuts},
-      {"cut of one pair", &Faults::CutPair, 4, Weather::kCuts},
       {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts, Family::kWithoutWitness},
       {"stop of the witness", &Faults::StopWitness, 5, Weather::kPromised, Family::kWithWitness},
       {"cut from the witness", &Faults::CutFromWitness, 4, Weather::kPromised, Family::kWithWitness},
@@ -148,7 +155,7 @@ Node* Faults::InSyncPrimary() const {
     const bool is_primary = NodeId(node->index()) == epoch.primary.node_id;
     if (!state.is_in_sync || state.epoch != epoch || state.leader != epoch.primary || state.is_stopping ||
         node->published().route.kind != (is_primary ? Route::Kind::kExecute : Route::Kind::kTunnel) ||
-        state.role == Role::kRelayed || state.service_level != ServiceLevel::kNormal)
+        state.service_level != ServiceLevel::kNormal)
       return nullptr;
   }
   return cluster_->nodes[NodeOf(epoch.primary.node_id)].get();
@@ -182,9 +189,9 @@ uint64_t Faults::DrawDurationMs() {
                               timeout_ms + 8000);
 }
 
-Node* Faults::DrawOther(const Node* node) {
-  const size_t nodes = run_->setup.nodes;
-  return cluster_->nodes[(node->index() + run_->random.Between(1, nodes - 1)) % nodes].get();
+// Some steps outlast every timeout.
+uint64_t Faults::DrawLongStepMs() {
+  return DrawDurationMs() + (run_->random.Percent(30) ? run_->setup.wait_ms + run_->setup.timeout_max_ms : 0);
 }
 
 // Expectations.
@@ -203,7 +210,7 @@ void Faults::ExpectService(const Node* except, uint64_t limit_ms, uint64_t slow_
 
 // If all other nodes have the same primary among them, they must keep it, and their connections.
 void Faults::ExpectSteadiness(const Node* except) {
-  const std::string leader = DrawOther(except)->published().state.leader.node_id;
+  const std::string leader = OtherThan(except)->published().state.leader.node_id;
   if (run_->setup.weather == Weather::kChaos || NodeOf(leader) == except->index()) return;
   std::vector<std::optional<uint64_t>> route_versions;
   for (const auto& node : cluster_->nodes) {
@@ -300,7 +307,7 @@ uint64_t Faults::Terminate(Node* victim) {
 
 uint64_t Faults::HandOver(Node* victim) {
   Node* const primary = SettledPrimary() == nullptr ? victim : SettledPrimary();
-  Node* const successor = DrawOther(primary);
+  Node* const successor = OtherThan(primary);
   primary->HandOver(successor->index());
   ExpectService(nullptr, kHandOverMs);
   if (run_->setup.weather == Weather::kChaos) return 0;
@@ -331,9 +338,45 @@ uint64_t Faults::StallDriver(Node* victim) {
 
 // A primary keeps its role, and a replica does not disturb it.
 uint64_t Faults::RunLongCommand(Node* victim) {
-  const uint64_t duration_ms = DrawDurationMs();
+  const uint64_t duration_ms = DrawLongStepMs();
   ExpectNoChange();
-  victim->ProlongNextGroup(duration_ms);
+  victim->ProlongNextCommand(duration_ms, /*is_script=*/run_->random.Percent(50));
+  return duration_ms + 200;
+}
+
+uint64_t Faults::RunLongCommit(Node* victim) {
+  const uint64_t duration_ms = DrawLongStepMs();
+  ExpectNoChange();
+  victim->ProlongNextCommit(duration_ms, Commit::kMakesProgress);
+  CauseCommit(victim);
+  return duration_ms + 200;
+}
+
+// As when RocksDB syncs within a write.
+uint64_t Faults::StallCommit(Node* victim) {
+  const uint64_t duration_ms = CommitPipeline::kStallMs + DrawDurationMs();
+  ExpectSteadiness(victim);
+  ExpectService(victim, run_->setup.FailOverMs());
+  victim->ProlongNextCommit(duration_ms, Commit::kIsStuck);
+  CauseCommit(victim);
+  return duration_ms + 200;
+}
+
+// The restarted node hears only that its peer is busy, and must not serve beside it.
+uint64_t Faults::RestartDuringLongStep(Node* victim) {
+  const uint64_t kill_ms = run_->random.Between(1, 1500);
+  const uint64_t duration_ms = kill_ms + run_->setup.wait_ms + run_->setup.timeout_max_ms + DrawDurationMs();
+  Node* const busy = OtherThan(victim);
+  if (run_->random.Percent(50)) {
+    busy->ProlongNextCommand(duration_ms, /*is_script=*/false);
+  } else {
+    busy->ProlongNextCommit(duration_ms, Commit::kMakesProgress);
+    CauseCommit(busy);
+  }
+  const bool loses_power = run_->setup.durability == Durability::kSync && run_->random.Percent(50);
+  run_->scheduler.AfterMs(kill_ms, [=] { loses_power ? victim->LosePower() : victim->Kill(); });
+  RestartLater(victim, kill_ms + run_->random.Between(1, 1000));
+  run_->scheduler.AfterMs(duration_ms - 300, [this] { clients_->BeBusy(600); });
   return duration_ms + 200;
 }
 
@@ -354,9 +397,7 @@ uint64_t Faults::SlowDisk(Node* victim) {
 
 uint64_t Faults::SlowAllDisks(Node*) {
   const uint64_t limit_ms = run_->setup.FailOverMs() + kSlowMs;
-  // A small backlog takes one large write for each flush, so the probes of many nodes wait for each other.
-  const bool is_crowded = run_->setup.nodes > 3 && run_->setup.window_bytes == kSmallWindowBytes;
-  const uint64_t flush_ms = run_->random.Pick<uint64_t>({300, 700, is_crowded ? 700u : 1500u});
+  const uint64_t flush_ms = run_->random.Pick<uint64_t>({300, 700, 1500});
   ExpectService(nullptr, run_->setup.FailOverMs(), kSlowMs);
   for (const auto& node : cluster_->nodes) SlowDiskFor(node.get(), flush_ms, limit_ms);
   return limit_ms + flush_ms;
@@ -368,8 +409,7 @@ uint64_t Faults::StallDisk(Node* victim) {
   ExpectSteadiness(victim);
   if (run_->setup.durability == Durability::kSync) ExpectService(victim, run_->setup.FailOverMs());
   victim->StallDisk(duration_ms);
-  victim->Propose({.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}},
-                  [](const auto&) {});
+  CauseCommit(victim);
   return duration_ms;
 }
 
@@ -442,9 +482,7 @@ uint64_t Faults::Overflow(Node* victim) {
 // return before its wait ends, so the promises hold although this is a second fault.
 uint64_t Faults::WakeAlone(Node* victim) {
   const Setup& setup = run_->setup;
-  // After a hang within its timeout, the victim takes over. No promise covers that if several nodes are lost.
-  const uint64_t timeout_ms = setup.nodes == 2 ? setup.timeout_min_ms : setup.timeout_max_ms;
-  const uint64_t hang_ms = run_->random.Between(timeout_ms + 100, setup.timeout_max_ms + 5000);
+  const uint64_t hang_ms = run_->random.Between(setup.timeout_min_ms + 100, setup.timeout_max_ms + 5000);
   const uint64_t duration_ms = hang_ms + run_->random.Between(1000, 7000);
   victim->Hang(hang_ms);
   for (const auto& each : cluster_->nodes) {
@@ -519,20 +557,6 @@ uint64_t Faults::CutOneWay(Node* victim) {
   return duration_ms;
 }
 
-// With a third node, the primary must stay.
-uint64_t Faults::CutPair(Node* victim) {
-  const uint64_t duration_ms = DrawCutMs(run_->setup.FailOverMs());
-  const Node* const other = DrawOther(victim);
-  CutPath(victim, other, duration_ms);
-  CutPath(other, victim, duration_ms);
-  const Node* const primary = SettledPrimary();
-  if (run_->setup.nodes > 2 && run_->setup.weather != Weather::kChaos && primary != nullptr) {
-    route_versions_.resize(run_->setup.nodes);
-    route_versions_[primary->index()] = primary->published().route.version;
-  }
-  return duration_ms;
-}
-
 uint64_t Faults::LeaveMode(Node* victim) {
   const uint64_t duration_ms = DrawDurationMs() + 1000;
   victim->Kill();
@@ -554,13 +578,13 @@ uint64_t Faults::DrawWitnessedCutMs() {
   const uint64_t step_ms = (setup.delay_max_us + setup.flush_max_us) / 1000;
   clients_->Probe(kNoNode, setup.FailOverMs() + (step_ms > 5 ? 20 * step_ms : 0));
   ends_ms_ = std::max(ends_ms_, run_->now_ms() + setup.FailOverMs() + 20 * step_ms);
-  if (step_ms <= 5) ExpectSteadiness(DrawOther(SettledPrimary()));
+  if (step_ms <= 5) ExpectSteadiness(OtherThan(SettledPrimary()));
   return duration_ms;
 }
 
 void Faults::CutBothPaths(const Node* victim, uint64_t duration_ms) {
-  CutPath(victim, DrawOther(victim), duration_ms);
-  CutPath(DrawOther(victim), victim, duration_ms);
+  CutPath(victim, OtherThan(victim), duration_ms);
+  CutPath(OtherThan(victim), victim, duration_ms);
 }
 
 // In one direction or in both.
@@ -604,10 +628,10 @@ uint64_t Faults::Flap(Node* victim) {
   uint64_t start_ms = 0;
   for (uint64_t cuts = run_->random.Between(2, 5); cuts > 0; --cuts) {
     const uint64_t cut_ms = DrawDurationMs() * 2 / 3 + 1;
-    const Node* const node = run_->random.Percent(70) ? victim : DrawOther(victim);
+    const Node* const node = run_->random.Percent(70) ? victim : OtherThan(victim);
     run_->scheduler.AfterMs(start_ms, [=, this] {
       run_->Log("the links of ", NodeId(node->index()), " fail for ", cut_ms, " ms");
-      run_->random.Percent(70) ? CutBothPaths(node, cut_ms) : CutPath(node, DrawOther(node), cut_ms);
+      run_->random.Percent(70) ? CutBothPaths(node, cut_ms) : CutPath(node, OtherThan(node), cut_ms);
       if (run_->random.Percent(60)) CutWitnessLink(node, cut_ms);
     });
     start_ms += cut_ms;
@@ -625,7 +649,7 @@ uint64_t Faults::DelayClaims(Node* victim) {
   const uint64_t cut_ms = timeout_ms * 5 / 4 + run_->random.Between(delay_ms, 5 * delay_ms);
   cluster_->witness.Delay(victim->index(), delay_ms);
   CutBothPaths(victim, cut_ms);
-  if (run_->random.Percent(70)) CutWitnessLink(DrawOther(victim), cut_ms - run_->random.Below(delay_ms));
+  if (run_->random.Percent(70)) CutWitnessLink(OtherThan(victim), cut_ms - run_->random.Below(delay_ms));
   const uint64_t second_ms = cut_ms + run_->random.Below(2 * delay_ms);
   const uint64_t second_cut_ms = DrawDurationMs();
   run_->scheduler.AfterMs(cut_ms, [this] { clients_->BeBusy(200); });
@@ -654,7 +678,7 @@ uint64_t Faults::RestartInCut(Node* victim) {
   run_->scheduler.AfterMs(delay_ms, [=, this] {
     CutBothPaths(victim, cut_ms);
     if (run_->random.Percent(70))
-      CutWitnessLink(run_->random.Percent(30) ? victim : DrawOther(victim), cut_ms);
+      CutWitnessLink(run_->random.Percent(30) ? victim : OtherThan(victim), cut_ms);
   });
   const uint64_t kill_ms = delay_ms + run_->random.Below(run_->random.Pick<uint64_t>({200, 200, cut_ms}));
   run_->scheduler.AfterMs(kill_ms, [=] { loses_power ? victim->LosePower() : victim->Kill(); });
@@ -670,7 +694,7 @@ uint64_t Faults::InterruptElection(Node* victim) {
   clients_->BeBusy(50);
   run_->scheduler.AfterMs(50, [=, this] {
     cluster_->network.BreakAll(victim->index());
-    for (Node* const node : {victim, DrawOther(victim)}) {
+    for (Node* const node : {victim, OtherThan(victim)}) {
       if (node != victim && run_->random.Percent(50)) continue;
       node->Kill();
       node->Start();
@@ -705,7 +729,7 @@ uint64_t Faults::LoseForGood(Node* victim) {
   victim->Kill();
   victim->ExchangeDisk(std::make_unique<sim::Disk>());
   cluster_->NoteDiskLoss();
-  Node* const survivor = DrawOther(victim);
+  Node* const survivor = OtherThan(victim);
   const uint64_t force_ms = run_->setup.FailOverMs();
   const uint64_t duration_ms = 3 * force_ms + DrawDurationMs();
   cluster_->witness.Stop(run_->random.Between(force_ms, duration_ms));
@@ -741,7 +765,7 @@ void Faults::RestartWithWitnesses(Node* node, std::deque<std::string> urls) {
     urls.pop_front();
     node->Terminate();
     pause_ms += RestartLater(node, Node::kStopMs + 1);
-    node = DrawOther(node);
+    node = OtherThan(node);
   }
   ends_ms_ = std::max(ends_ms_, run_->now_ms() + pause_ms + 1);
   run_->scheduler.AfterMs(pause_ms, [=, this] { RestartWithWitnesses(node, urls); });

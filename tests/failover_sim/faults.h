@@ -37,6 +37,9 @@ class Faults {
   uint64_t Hang(Node* victim);
   uint64_t StallDriver(Node* victim);
   uint64_t RunLongCommand(Node* victim);
+  uint64_t RunLongCommit(Node* victim);
+  uint64_t StallCommit(Node* victim);
+  uint64_t RestartDuringLongStep(Node* victim);
   uint64_t SlowDisk(Node* victim);
   uint64_t SlowAllDisks(Node* victim);
   uint64_t StallDisk(Node* victim);
@@ -49,7 +52,6 @@ class Faults {
   uint64_t ReplaceDisk(Node* victim);
   uint64_t Isolate(Node* victim);
   uint64_t CutOneWay(Node* victim);
-  uint64_t CutPair(Node* victim);
   uint64_t LeaveMode(Node* victim);
   // Only with a witness.
   uint64_t StopWitness(Node* victim);
@@ -70,7 +72,8 @@ class Faults {
   bool AwaitSettled();
   uint64_t DrawDurationMs();
   uint64_t DrawCutMs(uint64_t limit_ms);
-  Node* DrawOther(const Node* node);
+  uint64_t DrawLongStepMs();
+  Node* OtherThan(const Node* node) const { return cluster_->nodes[1 - node->index()].get(); }
   uint64_t RestartLater(Node* victim, uint64_t down_ms);
   uint64_t KillPrimarySoon(uint64_t within_ms);
   void KillPrimaryBy(uint64_t limit_ms);

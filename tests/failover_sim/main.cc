@@ -17,7 +17,7 @@ namespace {
 
 constexpr char kUsage[] = R"(Simulates the fail-over of the Redis port for each seed, and checks its promises.
 usage: sim [OPTION…]
-  --witness        Give two nodes a witness, and check linearizability in every seed
+  --witness        Give the two nodes a witness, and check linearizability in every seed
   --seeds N        Run N seeds (default 1000)
   --first SEED     Begin with SEED (default 1)
   --jobs J         Use J threads (default 1)
@@ -74,16 +74,18 @@ sim::MutationTable FailoverMutations() {
       {"no-fencing", {"linearizable"}},
       {"reads-not-held", {"linearizable"}},
       {"no-lease", {"linearizable"}},
-      {"timeout-counts-pause", {"linearizable", "steady"}, 2641},
+      {"timeout-counts-pause", {"linearizable", "steady"}},
       {"no-election", {"linearizable"}},
       {"catch-up-in-sync", {"whole", "linearizable"}},
-      {"chunk-before-drop", {"whole"}, 1233},
+      {"chunk-before-drop", {"whole"}},
       {"trust-after-pause", {"linearizable"}},
-      {"own-timeout", {"linearizable"}, 1076},
+      {"own-timeout", {"linearizable"}},
       {"deletions-not-held", {"linearizable"}},
       {"confirm-before-fsync", {"durable"}},
       {"reply-before-fsync", {"durable"}},
       {"late-echo-counts", {"serves"}},
+      {"busy-peer-is-absent", {"linearizable"}},
+      {"dropped-replica-claims", {"linearizable", "steady"}},
       {"ended-elements-vanish", {"oracle"}},
       {"losing-elements-vanish", {"oracle"}},
       {"overwritten-elements-vanish", {"oracle"}},

@@ -89,7 +89,13 @@ void Node::Start(RedisMode mode) {
   options.live_gather_bytes = std::min(options.live_gather_bytes, setup.window_bytes);
   options.tombstone_retention_ms = setup.tombstone_retention_ms;
   ++process_;
-  replica_ = Replica::Open(std::move(options), disk_.get()).value();
+  const auto failover = mode == RedisMode::kPrimary ? std::make_optional(failover_options_) : std::nullopt;
+  node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
+  replica_ = node_->replica();
+  failover_ = node_->failover();
+  route_ = std::make_unique<PublishedRoute>();
+  node_->Start({.now_us = [this] { return 1000 * MonotonicMs(); },
+                .has_unconfirmed = [this] { return route_->HasUnconfirmed(); }});
   cluster_->recorder.OnStarted(index_, *disk_);
   replica_->ObserveMerges(
       [this](const std::string& key, const std::optional<Timestamp>& held, const Version& version) {
@@ -99,16 +105,8 @@ void Node::Start(RedisMode mode) {
         if (held && version.replaces_expired && version.arrival.way == Arrival::Way::kWritten)
           CheckSweep(key, *held);
       });
-  if (mode == RedisMode::kPrimary) {
-    failover_ = Failover::Open(failover_options_, replica_.get(), *disk_, witness_url_).value();
-  } else {
-    published_.route.kind = Route::Kind::kExecute;
-  }
-  pipeline_ = std::make_unique<CommitPipeline>(replica_.get(), disk_.get());
-  judge_ = std::make_unique<StateJudge>(replica_.get(), MonotonicMs());
   port_ = std::make_unique<Port>(this, cluster_);
   streams_.resize(setup.nodes - 1);
-  if (full_disk_) FillDisk(full_disk_);
   After(1000 * replica_->StartDelayMs(UnixUs()), Thread::kDriver, [this] { BeginGroup(); });
 }
 
@@ -117,22 +115,23 @@ void Node::Kill() {
   run_->Log(NodeId(index_), " ends");
   ++process_;
   cluster_->network.CloseAll(index_);
-  output_.reset();
+  is_in_group_ = is_blocked_ = false;
+  output_ = nullptr;
   executions_.clear();
   port_.reset();
-  failover_.reset();
-  judge_.reset();
-  pipeline_.reset();
+  route_.reset();
+  failover_ = nullptr;
+  replica_ = nullptr;
+  node_.reset();
   ended_flushes_.clear();
-  is_blocked_ = false;
-  replica_.reset();
-  published_ = {.route = {}, .keys = {}, .state = {}, .version_vector = published_.version_vector};
+  long_command_ = {};
+  long_commit_ = {};
+  published_ = {.route = {}, .state = {}, .version_vector = published_.version_vector};
   threads_ = {};
   streams_.clear();
   inbound_.clear();
   frame_readers_.clear();
   inputs_.clear();
-  deferred_.clear();
   failover_inputs_.clear();
   waiters_.clear();
   wake_us_ = UINT64_MAX;
@@ -185,12 +184,7 @@ void Node::StallDisk(uint64_t duration_ms) {
 
 void Node::FillDisk(std::optional<Exempt> exempt) {
   full_disk_ = exempt;
-  if (!is_up()) return;
-  Enqueue(0, [this, exempt] {
-    if (!exempt) return replica_->RefuseWrites(std::nullopt);
-    replica_->RefuseWrites(
-        MakeError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull, "the disk is full"), *exempt);
-  });
+  if (is_up()) Wake(20);
 }
 
 void Node::HandOver(NodeIndex successor) {
@@ -241,19 +235,14 @@ void Node::Suspend(Thread thread, uint64_t duration_us) {
 
 // Clients.
 
-void Node::Propose(Proposal proposal, OnReply on_reply, Patience patience) {
+void Node::Propose(Proposal proposal, OnReply on_reply, Patience patience, bool is_long) {
   proposal.id = next_proposal_++;
   waiters_[proposal.id] = {std::move(on_reply), proposal.operations, proposal.resolution_request.has_value()};
-  Enqueue(0, [this, patience, proposal = std::move(proposal)]() mutable {
+  Enqueue(0, [this, patience, is_long, proposal = std::move(proposal)]() mutable {
     if (patience == Patience::kCannotWait) return replica_->Propose(std::move(proposal));
     if (replica_->IsCongested()) run_->Count("event a write waits for the backlog");
-    deferred_.push_back(std::move(proposal));
-    RunWrites();
+    node_->Propose({.proposal = std::move(proposal), .is_long = is_long});
   });
-}
-
-void Node::RunWrites() {
-  for (; HasRunnableWrite(); deferred_.pop_front()) replica_->Propose(std::move(deferred_.front()));
 }
 
 void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
@@ -275,10 +264,13 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
     if (operations.ok()) waiters_.at(id).operations = *operations;
     return operations;
   };
-  Propose(std::move(proposal),
-          [reply, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
-            on_reply(result.ok() ? std::make_optional(*reply) : std::nullopt);
-          });
+  Propose(
+      std::move(proposal),
+      [reply, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
+        on_reply(result.ok() ? std::make_optional(*reply) : std::nullopt);
+      },
+      // A long write waits up to a second, which the limits of the other weathers leave no room for.
+      Patience::kWaits, /*is_long=*/run_->setup.weather == Weather::kChaos && call->id % 32 == 0);
 }
 
 std::string Node::Read(const CallPtr& call) {
@@ -306,7 +298,7 @@ void Node::Enqueue(uint64_t counter, Action apply) {
 
 void Node::Wake(uint64_t delay_us) {
   const uint64_t time_us = run_->scheduler.now_us() + delay_us;
-  if (is_first_group_ || output_ || wake_us_ <= time_us) return;
+  if (is_first_group_ || is_in_group_ || wake_us_ <= time_us) return;
   wake_us_ = time_us;
   After(delay_us, Thread::kDriver, [this, time_us] {
     if (wake_us_ == time_us) BeginGroup();
@@ -315,51 +307,73 @@ void Node::Wake(uint64_t delay_us) {
 
 void Node::BeginGroup() {
   wake_us_ = UINT64_MAX;
-  output_.emplace();
-  has_undone_ = false;
-  AdvancePipeline();
-  replica_->Begin(MonotonicMs(), UnixUs());
-  published_.unix_ms_max = group_unix_ms_ = UnixUs() / 1000;
-  if (is_first_group_) return EndGroup();
-  ApplyInputs();
-  WorkUntil(run_->now_ms() + std::exchange(work_ms_, 0));
-}
-
-void Node::ApplyInputs() {
-  for (; !inputs_.empty(); inputs_.pop_front()) {
-    replica_->clock()->Follow(inputs_.front().counter);
-    inputs_.front().apply();
+  Advance();
+  if (!is_first_group_ && inputs_.empty() && node_->MaySkipGroup()) {
+    Publish(/*has_written=*/false);
+    RunOn(Thread::kPort, [this] { port_->Update(); });
+    return PlanNextGroup();
   }
-  RunWrites();
-}
-
-void Node::WorkUntil(uint64_t end_ms) {
-  if (run_->now_ms() >= end_ms) return EndGroup();
-  After(1000 * kKeepAliveMs, Thread::kDriver, [this, end_ms] {
-    KeepAlive();
-    WorkUntil(end_ms);
+  is_in_group_ = true;
+  ReportFreeSpace();
+  node_->Begin(UnixUs());
+  published_.unix_ms_max = group_unix_ms_ = UnixUs() / 1000;
+  if (is_first_group_) return StageGroup();
+  const size_t later = inputs_.size() / 2;
+  ApplyInputs(inputs_.size() - later);
+  const auto [duration_ms, is_script] = std::exchange(long_command_, {});
+  const auto has_ended = [this, end_ms = run_->now_ms() + duration_ms, is_script = is_script] {
+    if (run_->now_ms() >= end_ms) return true;
+    if (!is_script || node_->WhyAbortCommand() == nullptr) return false;
+    run_->Count("event a script is aborted");
+    return true;
+  };
+  Work(has_ended, std::nullopt, [this, later] {
+    ApplyInputs(later);
+    node_->RunWaitingWrites();
+    StageGroup();
   });
 }
 
-void Node::EndGroup() {
-  for (const Action& apply : std::exchange(failover_inputs_, {})) apply();
-  runs_failover_ = failover_ != nullptr && !is_first_group_ && !pipeline_->HasStalled(MonotonicMs());
-  if (runs_failover_) {
-    const uint64_t undone_keys = failover_->status().undone_keys;
-    failover_->Step(MonotonicMs(), judge_->service_level());
-    has_undone_ = failover_->status().undone_keys > undone_keys;
+// The numbers are those of the rows of RawNode::ReportFreeSpace.
+void Node::ReportFreeSpace() {
+  constexpr uint64_t kReserveBytes = 64;
+  const uint64_t bytes = !full_disk_                                ? UINT64_MAX
+                         : full_disk_ == Exempt::kDeletionsAndPeers ? kReserveBytes / 2
+                         : full_disk_ == Exempt::kDeletions         ? kReserveBytes / 8
+                                                                    : 0;
+  if (full_disk_ || node_->is_disk_full()) node_->ReportFreeSpace({bytes, bytes, kReserveBytes});
+}
+
+void Node::ApplyInputs(size_t count) {
+  for (; count > 0; --count, inputs_.pop_front()) {
+    replica_->clock()->Follow(inputs_.front().counter);
+    node_->Apply([this](Replica*) { inputs_.front().apply(); });
   }
-  output_ = replica_->TakeOutput();
-  if (runs_failover_) failover_->WriteTo(&*output_);
-  published_.keys.Add({WrittenKeys(output_->key_changes), pipeline_->awaited_by_next_writes(),
-                       failover_ == nullptr ? 0 : failover_->position()},
-                      failover_ == nullptr ? published_.route : failover_->route());
-  judge_->Update(MonotonicMs(), output_->answers);
-  for (OutgoingAnswer& outgoing : output_->answers) outgoing.answer.service_level = judge_->service_level();
+}
+
+void Node::Work(std::function<bool()> has_ended, std::optional<uint64_t> stuck_since_ms, Action next) {
+  if (has_ended()) return next();
+  After(1000 * kKeepAliveMs, Thread::kDriver, [=, this] {
+    KeepAlive(stuck_since_ms.value_or(MonotonicMs()));
+    Work(has_ended, stuck_since_ms, next);
+  });
+}
+
+void Node::StageGroup() {
+  if (!is_first_group_) FeedFailover();
+  const uint64_t undone_keys = failover_ == nullptr ? 0 : failover_->status().undone_keys;
+  output_ = node_->Stage();
+  has_undone_ = failover_ != nullptr && failover_->status().undone_keys > undone_keys;
+  route_->AddCommit(*node_);
   published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
-  if (output_->batch.empty()) return Commit();
-  After(run_->random.Between(20, 200), Thread::kDriver,
-        [this] { Reach(Moment::kBeforeCommit, [this] { Commit(); }); });
+  if (output_->batch.empty()) return CommitGroup();
+  const auto [duration_ms, commit] = std::exchange(long_commit_, {});
+  const auto stuck_since_ms = commit == Commit::kIsStuck ? std::make_optional(MonotonicMs()) : std::nullopt;
+  Work([this, end_ms = run_->now_ms() + duration_ms] { return run_->now_ms() >= end_ms; }, stuck_since_ms,
+       [this] {
+         After(run_->random.Between(20, 200), Thread::kDriver,
+               [this] { Reach(Moment::kBeforeCommit, [this] { CommitGroup(); }); });
+       });
 }
 
 void Node::Reach(Moment moment, Action next) {
@@ -369,7 +383,7 @@ void Node::Reach(Moment moment, Action next) {
   resume();
 }
 
-void Node::Commit() {
+void Node::CommitGroup() {
   std::map<std::string, Version> before;
   UndoLog undo_log;
   if (has_undone_) {
@@ -382,7 +396,7 @@ void Node::Commit() {
     if (const auto held = VersionReader(disk_.get()).Get(operation.key).value())
       CheckSweep(operation.key, held->timestamp);
   }
-  LAMPPOST_CHECK(pipeline_->Commit(&*output_).ok(), "the disk takes each batch");
+  LAMPPOST_CHECK(node_->Commit().ok(), "the disk takes each batch");
   published_.version_vector = replica_->version_vector();
   published_.unix_ms_max = UINT64_MAX;
   if (has_undone_) CheckUndo(before, undo_log.FirstCounter());
@@ -397,7 +411,7 @@ void Node::Commit() {
     run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
     cluster_->history.Add(it->second, *run_);
   }
-  Reach(Moment::kBeforeSend, [this] { AwaitUnblocked(); });
+  Reach(Moment::kBeforeSend, [this] { AwaitEndOfGroup(); });
 }
 
 void Node::RecordGroup() {
@@ -420,25 +434,27 @@ void Node::Answer(const Reply& reply) {
   waiter.on_reply(reply.result);
 }
 
-void Node::AwaitUnblocked() {
-  AdvancePipeline();
-  is_blocked_ = pipeline_->IsBlocked();
-  if (!is_blocked_) return Publish();
+void Node::AwaitEndOfGroup() {
+  is_blocked_ = true;
+  Advance();
+  if (!is_blocked_) return;
   After(1000 * kKeepAliveMs, Thread::kDriver, [this] {
     if (!is_blocked_) return;
-    KeepAlive();
-    AwaitUnblocked();
+    KeepAlive(MonotonicMs());
+    AwaitEndOfGroup();
   });
 }
 
-void Node::AdvancePipeline() {
+void Node::Advance() {
   EndFlushes();
-  if (const std::optional<uint64_t> commit = pipeline_->BeginFlush(MonotonicMs())) Flush(*commit);
-  Send(pipeline_->TakeReleased());
+  RawNode::Ready ready = node_->TakeReady();
+  if (ready.flush) Flush(*ready.flush);
+  Send(std::move(ready.sendable));
+  if (ready.output) EndGroup(std::move(ready));
 }
 
 void Node::EndFlushes() {
-  for (const uint64_t commit : std::exchange(ended_flushes_, {})) pipeline_->EndFlush(commit, MonotonicMs());
+  for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
 }
 
 void Node::Flush(uint64_t commit) {
@@ -448,95 +464,93 @@ void Node::Flush(uint64_t commit) {
           disk_->FlushUpTo(mark).IgnoreError();
           flushed_.RaiseAll(writes);
           ended_flushes_.push_back(commit);
-          RunOn(Thread::kDriver, [this] { is_blocked_ ? AwaitUnblocked() : Wake(20); });
+          RunOn(Thread::kDriver, [this] { is_blocked_ ? AwaitEndOfGroup() : Wake(20); });
         });
 }
 
-void Node::KeepAlive() {
-  EndFlushes();
-  if (failover_ == nullptr || is_first_group_ || pipeline_->HasStalled(MonotonicMs())) return;
+void Node::FeedFailover() {
   for (const Action& apply : std::exchange(failover_inputs_, {})) apply();
-  Failover::Liveness liveness = failover_->KeepAlive(MonotonicMs());
-  published_.lease_ends_ms = liveness.lease_ends_ms.value_or(published_.lease_ends_ms);
-  SendHeartbeats(std::move(liveness.heartbeats));
+}
+
+void Node::KeepAlive(uint64_t progress_ms) {
+  EndFlushes();
+  std::optional<Failover::Liveness> liveness = node_->KeepAlive({progress_ms}, [this] { FeedFailover(); });
+  if (!liveness) return;
+  if (liveness->lease_ends_ms) route_->ExtendLease(*liveness->lease_ends_ms);
+  SendHeartbeat(std::move(liveness->heartbeat));
   RunOn(Thread::kPort, [this] { port_->Update(); });
 }
 
-void Node::Publish() {
-  if (failover_ != nullptr) {
-    if (published_.route != failover_->route()) published_.route = failover_->route();
-    published_.lease_ends_ms = failover_->release().lease_ends_ms;
-    const std::optional<WitnessStatus>& witness = failover_->status().witness;
-    published_.is_protected = witness && witness->problem.empty();
-    const ElectionState& state = failover_->state();
-    if (published_.state != state || !output_->batch.empty()) CheckWhole();
-    if (published_.state != state) {
-      constexpr const char* kRoles[] = {"waiting", "candidate", "voter",      "primary",
-                                        "replica", "relayed",   "independent"};
-      published_.state = state;
-      run_->Log(NodeId(index_), " is ", kRoles[static_cast<size_t>(state.role)], ": leader ",
-                state.leader.node_id, ", epoch ", state.epoch.number, ", fence ", state.fence,
-                state.claims > 0 ? absl::StrCat(", claims ", state.claims) : "", ", service level ",
-                static_cast<int>(state.service_level), state.is_in_sync ? ", in sync" : "",
-                state.may_undo ? ", may undo" : "");
-    }
-  }
-  published_.keys.Confirm(pipeline_->flushed(), failover_ == nullptr ? Release() : failover_->release());
-  Dispatch();
+void Node::EndGroup(RawNode::Ready ready) {
+  is_blocked_ = false;
+  output_ = nullptr;
+  Publish(/*has_written=*/!ready.output->batch.empty());
+  SendHeartbeat(std::move(ready.heartbeat));
+  if (ready.witness_call) CallWitness(*ready.witness_call);
+  Dispatch(*ready.output);
   RunOn(Thread::kPort, [this] { port_->Update(); });
   Reach(Moment::kAfterSend, [this] {
-    output_.reset();
+    is_in_group_ = false;
     executions_.clear();
     if (is_stopping_ && failover_->HasStopped()) return Kill();
     if (std::exchange(is_first_group_, false)) {
-      for (PeerIndex peer = 0; peer < streams_.size(); ++peer) {
-        for (const StreamKind kind : {kSyncs, kHeartbeats}) Connect(peer, kind);
-      }
+      for (const StreamKind kind : {kSyncs, kHeartbeats}) Connect(/*peer=*/0, kind);
     }
-    const uint64_t failover_ms = runs_failover_ ? failover_->NextTimeoutMs() : UINT64_MAX;
-    const bool has_inputs =
-        !inputs_.empty() || !failover_inputs_.empty() || !ended_flushes_.empty() || HasRunnableWrite();
-    Wake(20 + (has_inputs ? 0 : 1000 * std::min({kTickMs, replica_->NextTimeoutMs(), failover_ms})));
+    PlanNextGroup();
   });
 }
 
-void Node::Dispatch() {
-  for (const auto& read : output_->reads) read();
-  for (const std::string& note : output_->notes) {
+void Node::Publish(bool has_written) {
+  const uint64_t changes = route_->changes();
+  route_->Publish(*node_);
+  if (is_first_group_ || route_->changes() != changes) published_.route = route_->route();
+  if (failover_ == nullptr) return;
+  const std::optional<WitnessStatus>& witness = failover_->status().witness;
+  published_.is_protected = witness && witness->problem.empty();
+  const ElectionState& state = failover_->state();
+  if (published_.state != state || has_written) CheckWhole();
+  if (published_.state == state) return;
+  constexpr const char* kRoles[] = {"waiting", "candidate", "voter", "primary", "replica"};
+  published_.state = state;
+  run_->Log(NodeId(index_), " is ", kRoles[static_cast<size_t>(state.role)], ": leader ",
+            state.leader.node_id, ", epoch ", state.epoch.number, ", fence ", state.fence, ", claims ",
+            state.claims, ", service level ", static_cast<int>(state.service_level),
+            state.is_in_sync ? ", in sync" : "");
+}
+
+void Node::PlanNextGroup() {
+  const bool has_inputs = !inputs_.empty() || !failover_inputs_.empty() || !ended_flushes_.empty();
+  Wake(20 + (has_inputs ? 0 : 1000 * std::min(kTickMs, node_->NextTimeoutMs())));
+}
+
+void Node::Dispatch(const Output& output) {
+  for (const auto& read : output.reads) read();
+  for (const std::string& note : output.notes) {
     run_->Log(NodeId(index_), ": ", note);
     if (run_->setup.KeepsDisks() && absl::StrContains(note, "writes of the last incarnation"))
       run_->Count("event a power failure removes a write that a replica has");
   }
-  for (const std::string& warning : output_->warnings) {
+  for (const std::string& warning : output.warnings) {
     run_->Log(NodeId(index_), " warns: ", warning);
     if (!absl::StrContains(warning, "repairing")) continue;
     run_->Count("event repair");
     if (run_->setup.weather == Weather::kPromised)
       run_->Fail("repair", absl::StrCat(NodeId(index_), " ", warning));
   }
-  if (runs_failover_) {
-    SendHeartbeats(failover_->TakeHeartbeats());
-    CallWitness();
-  }
-  for (const Reply& reply : output_->replies) Answer(reply);
+  for (const Reply& reply : output.replies) Answer(reply);
 }
 
-void Node::SendHeartbeats(std::vector<OutgoingHeartbeat> heartbeats) {
-  for (OutgoingHeartbeat& outgoing : heartbeats) {
-    const ConnectionPtr& connection = streams_[outgoing.peer][kHeartbeats].connection;
-    if (connection == nullptr) continue;
-    cluster_->network.Send(connection, kOpener,
-                           [to = cluster_->nodes[NodeAt(outgoing.peer)].get(),
-                            heartbeat = std::move(outgoing.heartbeat)]() mutable {
-                             to->ReceiveHeartbeat(std::move(heartbeat));
-                           });
-  }
+void Node::SendHeartbeat(std::optional<OutgoingHeartbeat> outgoing) {
+  const ConnectionPtr connection = outgoing ? streams_[outgoing->peer][kHeartbeats].connection : nullptr;
+  if (connection == nullptr) return;
+  cluster_->network.Send(
+      connection, kOpener,
+      [to = cluster_->nodes[NodeAt(outgoing->peer)].get(),
+       heartbeat = std::move(outgoing->heartbeat)]() mutable { to->ReceiveHeartbeat(std::move(heartbeat)); });
 }
 
-void Node::CallWitness() {
-  const std::optional<WitnessCall> call = failover_->TakeWitnessCall();
-  if (!call) return;
-  cluster_->witness.Call(index_, failover_->state().witness.url, *call,
+void Node::CallWitness(const WitnessCall& call) {
+  cluster_->witness.Call(index_, failover_->state().witness.url, call,
                          [this, process = process_](const WitnessAnswer& answer) {
                            if (process != process_) return;
                            RunOn(Thread::kLinks, [this, answer] {
@@ -546,9 +560,9 @@ void Node::CallWitness() {
                          });
 }
 
-void Node::Send(CommitPipeline::Released released) {
+void Node::Send(CommitPipeline::Sendable sendable) {
   Network& network = cluster_->network;
-  for (OutgoingMessage& outgoing : released.messages) {
+  for (OutgoingMessage& outgoing : sendable.messages) {
     const ConnectionPtr& connection = streams_[outgoing.peer][kSyncs].connection;
     if (connection == nullptr) continue;
     if (run_->setup.frame_bytes != 0) {
@@ -562,7 +576,7 @@ void Node::Send(CommitPipeline::Released released) {
                    to->ReceiveSync(connection, std::move(message));
                  });
   }
-  for (OutgoingAnswer& outgoing : released.answers) {
+  for (OutgoingAnswer& outgoing : sendable.answers) {
     const ConnectionPtr& connection = inbound_.at(outgoing.link);
     if (outgoing.answer.refusal == Refusal::kBusy && published_.state.is_in_sync &&
         published_.state.role == Role::kReplica)
@@ -573,7 +587,7 @@ void Node::Send(CommitPipeline::Released released) {
                    to->ReceiveAnswer(connection, std::move(answer));
                  });
   }
-  for (const Reply& reply : released.replies) Answer(reply);
+  for (const Reply& reply : sendable.replies) Answer(reply);
 }
 
 // Checks.
@@ -601,7 +615,7 @@ void Node::CheckDurable(const Call& call) const {
 void Node::NoteShown() const {
   if (!run_->setup.has_witness) return;
   cluster_->shown_claims = std::max(cluster_->shown_claims, published_.state.claims);
-  const uint64_t confirmed = failover_->release().confirmed;
+  const uint64_t confirmed = failover_->clearance().confirmed;
   for (const auto& [origin, counter] : published_.version_vector) {
     const bool may_wait = origin == replica_->me() && counter >= confirmed;
     cluster_->shown.Raise(origin, may_wait ? confirmed - std::min<uint64_t>(confirmed, 1) : counter);
@@ -675,7 +689,9 @@ void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t firs
 void Node::CheckSweep(const std::string& key, const Timestamp& write) {
   if (!run_->setup.KeepsDisks() || failover_ == nullptr || write.origin.node_id != NodeId(index_)) return;
   const ElectionState& state = failover_->state();
-  if (!cluster_->history.IsUnacknowledged(write) || (state.role != Role::kPrimary && !state.may_undo)) return;
+  if (!cluster_->history.IsUnacknowledged(write) ||
+      (state.role != Role::kPrimary && !replica_->HasUnconfirmed()))
+    return;
   run_->Count("check sweep");
   for (const Origin& member : state.epoch.in_sync) {
     if (!cluster_->nodes[NodeOf(member.node_id)]->published().version_vector.Covers(write))

@@ -1,8 +1,7 @@
-// A simulated host: its disk, and the process that runs the production Replica, CommitPipeline, StateJudge,
-// Failover and UnconfirmedKeys.
+// A simulated machine: its disk, and the process that hosts the production RawNode and PublishedRoute.
 //
-// The process follows services/kv/driver/driver.cc. It has four threads, which can hang together or, in the
-// case of the driver and the flushes, alone. After a hang, they continue in any order.
+// The process has four threads, which can hang together or, in the case of the driver and the flushes, alone.
+// After a hang, they continue in any order. Commands and commits take time, while inputs pile up.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_FAILOVER_SIM_NODE_H_
@@ -18,11 +17,8 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/failover/failover.h"
-#include "services/kv/core/failover/unconfirmed_keys.h"
-#include "services/kv/core/replication/commit_pipeline.h"
-#include "services/kv/core/replication/replica.h"
-#include "services/kv/core/replication/state_judge.h"
+#include "services/kv/core/node/raw_node.h"
+#include "services/kv/driver/published_route.h"
 #include "services/kv/server/codec/sync_frames.h"
 #include "tests/failover_sim/history.h"
 #include "tests/failover_sim/network.h"
@@ -62,12 +58,13 @@ enum class Moment { kBeforeCommit, kBeforeSend, kAfterSend };
 enum class Patience { kWaits, kCannotWait };
 enum class RedisMode { kPrimary, kIndependent };
 
-// As PublishedRoute and ReadClock: the driver's results for the other threads.
+// Whether a long commit works, or waits for the disk.
+enum class Commit { kMakesProgress, kIsStuck };
+
+// The node after its latest group, for the other threads and for the checks.
 struct Published {
   Route route;
-  UnconfirmedKeys keys;
-  uint64_t lease_ends_ms = UINT64_MAX;
-  uint64_t unix_ms_max = UINT64_MAX;
+  uint64_t unix_ms_max = UINT64_MAX;  // As in ReadClock.
   ElectionState state;
   bool is_protected = false;     // See WitnessStatus::problem.
   VersionVector version_vector;  // Stays when the process ends.
@@ -89,8 +86,10 @@ class Node {
   static constexpr uint64_t kStopMs = 3000;
   void Hang(uint64_t duration_ms);
   void StallDriver(uint64_t duration_ms);
-  // The group works for this time, and reports its progress.
-  void ProlongNextGroup(uint64_t duration_ms) { work_ms_ = duration_ms; }
+  // A command of the next group runs for this time. A script ends earlier if the node asks for that.
+  void ProlongNextCommand(uint64_t duration_ms, bool is_script) { long_command_ = {duration_ms, is_script}; }
+  // The write of the next batch takes this time.
+  void ProlongNextCommit(uint64_t duration_ms, Commit commit) { long_commit_ = {duration_ms, commit}; }
   void SlowDisk(uint64_t flush_ms) { slow_flush_ms_ = flush_ms; }
   void StallDisk(uint64_t duration_ms);
   void FillDisk(std::optional<Exempt> exempt);
@@ -107,7 +106,8 @@ class Node {
   // Returns an action that runs `action` as soon as the thread runs, unless this process has ended.
   Action On(Thread thread, Action action);
   // on_reply runs on the driver's thread, as WriteWaiter::Done does.
-  void Propose(Proposal proposal, OnReply on_reply, Patience patience = Patience::kWaits);
+  void Propose(Proposal proposal, OnReply on_reply, Patience patience = Patience::kWaits,
+               bool is_long = false);
   // Proposes a Redis call, which runs only in this route version. on_reply gets nothing after an error.
   void ProposeCall(const CallPtr& call, uint64_t route_version,
                    std::function<void(std::optional<std::string>)> on_reply);
@@ -126,9 +126,10 @@ class Node {
   // Whether all peers have echoed a heartbeat from after this time of the run.
   bool IsEchoedSince(uint64_t run_ms) const;
   bool HasUndoLog() const;
-  // These two REQUIRE is_up().
+  // These three REQUIRE is_up().
   const Replica& replica() const { return *replica_; }
   Port* port() { return port_.get(); }
+  const PublishedRoute& route() const { return *route_; }
   const sim::Disk& disk() const { return *disk_; }
   const Published& published() const { return published_; }
   uint64_t MonotonicMs() const { return run_->now_ms() + 1000 * (index_ + 1); }
@@ -165,25 +166,28 @@ class Node {
   void Enqueue(uint64_t counter, Action apply);
   void Wake(uint64_t delay_us);
   void BeginGroup();
-  void ApplyInputs();
-  void WorkUntil(uint64_t end_ms);
-  void EndGroup();
-  bool HasRunnableWrite() const { return !deferred_.empty() && !replica_->IsCongested(); }
-  void RunWrites();
+  void ReportFreeSpace();
+  void ApplyInputs(size_t count);
+  // Lets time pass within a step, until `has_ended`.
+  void Work(std::function<bool()> has_ended, std::optional<uint64_t> stuck_since_ms, Action next);
+  void StageGroup();
   void Reach(Moment moment, Action next);
-  void Commit();
+  void CommitGroup();
   void RecordGroup();
   void Answer(const Reply& reply);
-  void AwaitUnblocked();
-  void AdvancePipeline();
+  void AwaitEndOfGroup();
+  void Advance();
   void EndFlushes();
   void Flush(uint64_t commit);
-  void KeepAlive();
-  void Publish();
-  void Dispatch();
-  void SendHeartbeats(std::vector<OutgoingHeartbeat> heartbeats);
-  void CallWitness();
-  void Send(CommitPipeline::Released released);
+  void FeedFailover();
+  void KeepAlive(uint64_t progress_ms);
+  void EndGroup(RawNode::Ready ready);
+  void Publish(bool has_written);
+  void PlanNextGroup();
+  void Dispatch(const Output& output);
+  void SendHeartbeat(std::optional<OutgoingHeartbeat> outgoing);
+  void CallWitness(const WitnessCall& call);
+  void Send(CommitPipeline::Sendable sendable);
 
   void CheckWhole();
   void CheckUndo(const std::map<std::string, Version>& before, uint64_t first_logged);
@@ -208,7 +212,8 @@ class Node {
   VersionVector flushed_;  // The writes that a flush has made durable.
   std::string witness_url_;
   uint64_t slow_flush_ms_ = 0;
-  uint64_t work_ms_ = 0;
+  std::pair<uint64_t, bool> long_command_;
+  std::pair<uint64_t, Commit> long_commit_;
   std::optional<Exempt> full_disk_;
   std::pair<Moment, Action> trap_;
   uint64_t pauses_ = 0;  // As PauseWatch counts them.
@@ -217,13 +222,13 @@ class Node {
   uint64_t process_ = 0;  // Rises at each start and end.
 
   // The state of the process.
-  std::unique_ptr<Replica> replica_;
-  std::unique_ptr<CommitPipeline> pipeline_;
+  std::unique_ptr<RawNode> node_;
+  Replica* replica_ = nullptr;    // These two are parts of node_.
+  Failover* failover_ = nullptr;  // Null in RedisMode::kIndependent.
+  std::unique_ptr<PublishedRoute> route_;
+  FailoverOptions failover_options_;
   std::vector<uint64_t> ended_flushes_;
   std::map<std::string, uint64_t> echoed_ms_;  // By node id, in MonotonicMs.
-  std::unique_ptr<StateJudge> judge_;
-  FailoverOptions failover_options_;
-  std::unique_ptr<Failover> failover_;  // Null in RedisMode::kIndependent.
   std::unique_ptr<Port> port_;
   Published published_;
   std::array<ThreadState, 4> threads_;
@@ -231,7 +236,6 @@ class Node {
   std::map<LinkId, ConnectionPtr> inbound_;
   std::map<LinkId, FrameReader> frame_readers_;
   std::deque<Input> inputs_;
-  std::deque<Proposal> deferred_;
   std::vector<Action> failover_inputs_;
   std::map<ProposalId, Waiter> waiters_;
   ProposalId next_proposal_ = 1;
@@ -239,10 +243,10 @@ class Node {
   bool is_first_group_ = true;
   bool is_stopping_ = false;
   // The state of the present group.
-  std::optional<Output> output_;
+  bool is_in_group_ = false;
+  Output* output_ = nullptr;  // From its Stage on.
   std::map<ProposalId, Execution> executions_;
   uint64_t group_unix_ms_ = 0;
-  bool runs_failover_ = false;
   bool is_blocked_ = false;
   bool has_undone_ = false;
 };

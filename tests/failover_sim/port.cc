@@ -65,10 +65,9 @@ void Port::Update() {
 }
 
 bool Port::Advance(uint64_t id, Session* session) {
-  const Published& published = node_->published();
-  const Route& route = published.route;
+  const Route& route = node_->published().route;
   const NodeIndex from = session->connection->ends[kOpener].node;
-  if (from != kNoNode && std::ranges::count(route.reached, NodeId(from)) == 0) return false;
+  if (from != kNoNode && route.peer_id != NodeId(from)) return false;
   if (!session->route_version) {
     if (route.kind == Route::Kind::kWait || route.kind == Route::Kind::kDrain) return true;
     if (!Begin(id, session)) return false;
@@ -83,8 +82,8 @@ bool Port::Advance(uint64_t id, Session* session) {
   }
   if (session->unread != nullptr && route.kind != Route::Kind::kDrain) RunCall(id, session);
   if (session->held &&
-      (session->tunnel != nullptr || (session->held->commit_number <= published.keys.confirmed() &&
-                                      node_->MonotonicMs() < published.lease_ends_ms))) {
+      (session->tunnel != nullptr ||
+       node_->route().MaySend(route.version, session->held->commit_number, node_->MonotonicMs()))) {
     if (session->tunnel == nullptr) {
       node_->CheckDurable(*session->running);
       node_->NoteShown();
@@ -102,8 +101,8 @@ bool Port::Begin(uint64_t id, Session* session) {
   const Route& route = node_->published().route;
   session->route_version = route.version;
   if (route.kind != Route::Kind::kTunnel) return true;
-  if (session->connection->ends[kOpener].node != kNoNode && !route.is_direct) return false;
-  session->tunnel = ConnectToPort(node_->index(), cluster_->nodes[NodeOf(route.node_id)].get(), cluster_);
+  if (session->connection->ends[kOpener].node != kNoNode) return false;
+  session->tunnel = ConnectToPort(node_->index(), cluster_->nodes[NodeOf(route.peer_id)].get(), cluster_);
   if (session->tunnel == nullptr) return false;
   session->tunnel->ends[kOpener].on_closed = node_->On(Thread::kPort, [this, id] { Close(id); });
   return true;
@@ -117,7 +116,7 @@ void Port::RunCall(uint64_t id, Session* session) {
   } else if (!call->IsReadOnly()) {
     node_->ProposeCall(call, *session->route_version, ReplyTo(id));
   } else {
-    session->held = {node_->Read(call), node_->published().keys.NumberFor(call->keys)};
+    session->held = {node_->Read(call), node_->route().CommitNumberFor(call->keys)};
   }
 }
 
@@ -127,7 +126,7 @@ OnCallReply Port::ReplyTo(uint64_t id) {
     node_->On(Thread::kPort, [this, id, reply] {
       const auto it = sessions_.find(id);
       if (it == sessions_.end()) return;
-      it->second.held = {reply, node_->published().keys.NumberFor(it->second.running->keys)};
+      it->second.held = {reply, node_->route().CommitNumberFor(it->second.running->keys)};
       Update();
     })();
   };

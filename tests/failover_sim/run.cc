@@ -16,10 +16,8 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});
-  setup.nodes = random->Percent(5) ? random->Between(4, 5) : random->Between(2, 3);
   if (family == Family::kWithWitness) {
     setup.has_witness = true;
-    setup.nodes = 2;
     setup.weather = random->Pick({Weather::kPromised, Weather::kPromised, Weather::kDisks, Weather::kCuts,
                                   Weather::kCuts, Weather::kChaos, Weather::kChaos, Weather::kChaos});
   }
@@ -53,11 +51,10 @@ Run::Run(Family family, uint64_t seed, std::ostream* log)
   constexpr const char* kWeathers[] = {"promised", "disks", "cuts", "chaos"};
   const char* const weather = kWeathers[static_cast<size_t>(setup.weather)];
   Count(absl::StrCat("weather ", weather));
-  Log("weather ", weather, ", ", setup.nodes, " nodes, durability ",
-      setup.durability == Durability::kSync ? "sync" : "interval", ", delays up to ", setup.delay_max_us,
-      " us, flushes up to ", setup.flush_max_us, " us, clocks up to ", setup.wall_skew_max_ms,
-      " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ", setup.window_bytes, " bytes, ",
-      setup.entry_us, " us for a version");
+  Log("weather ", weather, ", durability ", setup.durability == Durability::kSync ? "sync" : "interval",
+      ", delays up to ", setup.delay_max_us, " us, flushes up to ", setup.flush_max_us, " us, clocks up to ",
+      setup.wall_skew_max_ms, " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ",
+      setup.window_bytes, " bytes, ", setup.entry_us, " us for a version");
 }
 
 void Run::Fail(const std::string& check, const std::string& why) {

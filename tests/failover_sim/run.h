@@ -55,7 +55,7 @@ inline NodeIndex NodeOf(absl::string_view node_id) {
 
 // The faults of a run. Except in kChaos, all nodes are in sync before each fault.
 enum class Weather {
-  kPromised,  // Kills, stops, hangs, slowness, hand-overs, bursts, and power failures with sync.
+  kPromised,  // Kills, stops, hangs, long steps, slowness, hand-overs, bursts, and power failures with sync.
   kDisks,     // Also any power failures, and full, empty or old disks. The promises must hold, too.
   kCuts,      // Also cuts, and members without the mode.
   kChaos,     // All of these at any time, and narrow links.
@@ -68,9 +68,10 @@ inline constexpr uint64_t kSmallWindowBytes = 2000;
 enum class Family { kWithoutWitness, kWithWitness };
 
 struct Setup {
-  bool has_witness = false;  // Then there are two nodes.
+  static constexpr size_t nodes = 2;
+
+  bool has_witness = false;
   Weather weather = Weather::kPromised;
-  size_t nodes = 2;
   size_t clients = 3;
   // If set, the clients call at the same moments, mostly on this collection, and the drivers gather their
   // inputs. So calls share events.

@@ -36,10 +36,11 @@ ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options)
 
 ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<kv::MemoryStorage> storage)
     : storage_(std::move(storage)) {
-  absl::StatusOr<std::unique_ptr<kv::Replica>> replica = kv::Replica::Open(options, storage_.get());
-  status_ = replica.status();
-  if (!replica.ok()) return;
-  replica_ = *std::move(replica);
+  absl::StatusOr<std::unique_ptr<kv::RawNode>> node = kv::RawNode::Open(options, storage_.get());
+  status_ = node.status();
+  if (!node.ok()) return;
+  node_ = *std::move(node);
+  node_->Start({.now_us = [this] { return now_ms_ * 1000; }});
   Advance(0);  // The first group makes counters available.
   Advance(0);
 }
@@ -50,13 +51,13 @@ void ReplicaDriver::Advance(uint64_t duration_ms) {
 }
 
 kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::Replica*)> inputs) {
-  if (!replica_) return {};
-  replica_->Begin(now_ms_, now_ms_ * 1000);
-  inputs(replica_.get());
-  kv::Output output = replica_->TakeOutput();
-  status_ = replica_->CommitAndFlush(output, storage_.get());
+  if (!node_) return {};
+  node_->Begin(now_ms_ * 1000);
+  node_->Apply(inputs);
+  kv::Output output = *node_->Stage();
+  status_ = node_->CommitAndFlush();
   if (!status_.ok()) {
-    replica_.reset();
+    node_.reset();
     return {};
   }
   if (store_is_sound_) Check(output);
@@ -65,7 +66,7 @@ kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::Replica*)> inputs) {
 }
 
 bool ReplicaDriver::Observe(uint64_t counter) {
-  LamportClock* const clock = replica_->clock();
+  LamportClock* const clock = replica()->clock();
   const uint64_t before = clock->now();
   if (!clock->Follow(counter)) {
     FUZZ_CHECK(clock->now() == before, "a rejected counter changed the clock");
@@ -77,7 +78,7 @@ bool ReplicaDriver::Observe(uint64_t counter) {
 
 // Checks that peers can read all messages, and that none is ahead of the clock.
 void ReplicaDriver::Check(const kv::Output& output) const {
-  const uint64_t clock = replica_->clock()->now();
+  const uint64_t clock = replica()->clock()->now();
   for (const kv::OutgoingMessage& outgoing : output.messages) {
     const auto got = SendAndDecode(outgoing.message);
     FUZZ_CHECK(got.ok() && Same(*got, outgoing.message), "a message changed after encoding and decoding");

@@ -1,4 +1,4 @@
-// Runs one replica on an in-memory store as the server's driver does, and checks the output of each group.
+// Hosts one RawNode on an in-memory store, and checks the output of each group.
 #ifndef LAMPPOST_TESTS_FUZZ_REPLICA_DRIVER_H_
 #define LAMPPOST_TESTS_FUZZ_REPLICA_DRIVER_H_
 
@@ -8,7 +8,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::fuzz {
@@ -28,7 +28,7 @@ class ReplicaDriver {
   ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<kv::MemoryStorage> storage);
 
   const absl::Status& status() const { return status_; }
-  kv::Replica* replica() const { return replica_.get(); }
+  kv::Replica* replica() const { return node_ == nullptr ? nullptr : node_->replica(); }
   const kv::MemoryStorage* store() const { return storage_.get(); }
 
   // Advances time, and runs one group for everything that is due.
@@ -45,7 +45,7 @@ class ReplicaDriver {
 
   const std::unique_ptr<kv::MemoryStorage> storage_;
   absl::Status status_;
-  std::unique_ptr<kv::Replica> replica_;
+  std::unique_ptr<kv::RawNode> node_;
   bool store_is_sound_ = false;
   uint64_t now_ms_ = 1000;
 };

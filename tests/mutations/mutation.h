@@ -167,6 +167,8 @@ enum class Mutation {
   kClaimsDoNotFence,
   kCandidateConfirms,
   kReplyWithoutClaim,
+  kBusyPeerIsAbsent,
+  kDroppedReplicaClaims,
   kEndedElementsVanish,
   kLosingElementsVanish,
   kOverwrittenElementsVanish,

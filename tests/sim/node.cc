@@ -118,15 +118,16 @@ absl::Status Node::Start() {
   options.index_page_bytes = plan_.index_page_bytes;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.durability = plan_.durability;
-  auto replica = kv::Replica::Open(std::move(options), disk_.get());
-  if (!replica.ok()) return replica.status();
+  auto node = kv::RawNode::Open(std::move(options), disk_.get());
+  if (!node.ok()) return node.status();
   ++process_;
-  replica_ = *std::move(replica);
+  node_ = *std::move(node);
+  replica_ = node_->replica();
   replica_->ObserveMerges(
       [this](const std::string& key, const std::optional<Timestamp>& held, const kv::Version& version) {
         env_.observer->OnMerge(index_, key, held, version);
       });
-  pipeline_.emplace(replica_.get(), disk_.get());
+  node_->Start({.now_us = [this] { return NodeMs() * 1000; }});
   client_jumps_.emplace();
   peer_jumps_.emplace();
   links_.clear();
@@ -145,13 +146,13 @@ absl::Status Node::Start() {
 
 void Node::Crash(Loss loss, Notice notice) {
   if (!IsUp()) return;
-  in_flight_.reset();
-  pipeline_.reset();
+  in_flight_ = nullptr;
   ended_flushes_.clear();
   unreleased_.clear();
   view_.reset();
   readiness_ = kv::Readiness::kStarting;
-  replica_.reset();
+  replica_ = nullptr;
+  node_.reset();
   ++process_;
   serving_ = paused_ = stopping_ = ending_ = is_flush_failing_ = false;
   trap_.reset();
@@ -324,7 +325,7 @@ void Node::Propose(Request request) {
     env_.observer->OnProposed(index_, proposal, replica->version_vector());
     const bool may_read = replica->readiness() == kv::Readiness::kReady && replica->IsIncarnationDecided() &&
                           proposal.session.IsCoveredBy(replica->version_vector());
-    replica->Propose(may_read && proposal.id % 2 == 0 ? AsTransaction(proposal) : proposal);
+    node_->Propose({may_read && proposal.id % 2 == 0 ? AsTransaction(proposal) : proposal});
   };
   if (!may_share) return Enqueue(std::move(input));
   const uint64_t period_us = 1000 * plan_.share_ms;
@@ -349,7 +350,7 @@ void Node::ChangeMembers(NodeIndex other, Change change) {
       request.proposal = *proposal;
       waiting_[proposal->id] = request;
       env_.observer->OnProposed(index_, *proposal, replica->version_vector());
-      replica->Propose(*std::move(proposal));
+      node_->Propose({*std::move(proposal)});
     });
   });
 }

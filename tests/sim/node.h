@@ -1,7 +1,7 @@
-// A simulated node: a process with the production Replica, its disk, and its links.
+// A simulated node: a process with the production RawNode, its disk, and its links.
 //
-// It does the work of services/kv/server in virtual time. Inputs wait while a group is being committed, but
-// not during its flush. The production CommitPipeline decides when the group is *released*: its messages and
+// It is the node's host in virtual time. Inputs wait while a group is being committed, but
+// not during its flush. The RawNode decides when the group is *released*: its messages and
 // replies leave, and clients read its data.
 //
 // Not thread-safe.
@@ -20,8 +20,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "services/kv/core/replication/commit_pipeline.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/node/raw_node.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
 #include "tests/sim/observer.h"
@@ -197,7 +196,7 @@ class Node : public Endpoint {
   void AdvancePipeline();
   // Returns whether one of the groups has written anything.
   bool ReleaseGroups();
-  void SendMessages(kv::CommitPipeline::Released* released);
+  void SendMessages(kv::CommitPipeline::Sendable* sendable);
   void SendReplies(const std::vector<kv::Reply>& replies);
   void PollLinks();
   void PollLink(kv::PeerIndex peer, uint64_t now_ms);
@@ -223,8 +222,8 @@ class Node : public Endpoint {
   bool fails_next_flush_ = false;
 
   // The state of the process.
-  std::unique_ptr<kv::Replica> replica_;
-  std::optional<kv::CommitPipeline> pipeline_;
+  std::unique_ptr<kv::RawNode> node_;
+  kv::Replica* replica_ = nullptr;       // Its part.
   std::vector<uint64_t> ended_flushes_;  // Not reported to the pipeline yet.
   bool is_flush_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;
@@ -241,8 +240,8 @@ class Node : public Endpoint {
   bool ending_ = false;                      // The group in progress is the last one.
   std::vector<std::function<void()>> held_;  // Actions that wait for Resume.
   std::vector<Input> inputs_;
-  std::optional<kv::Output> in_flight_;  // The group that is being committed.
-  uint64_t wake_us_ = UINT64_MAX;        // When the next group begins.
+  kv::Output* in_flight_ = nullptr;  // The group that is being committed.
+  uint64_t wake_us_ = UINT64_MAX;    // When the next group begins.
   uint64_t next_poll_ms_ = 0;
   std::vector<std::function<void()>> after_reservation_;
   std::map<kv::ProposalId, Request> waiting_;

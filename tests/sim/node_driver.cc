@@ -1,6 +1,5 @@
-// The driver of a simulated node: runs groups, commits and flushes them, and sends their output.
+// The host of a simulated node: gives its groups, commits and flushes their time, and sends their output.
 #include <algorithm>
-#include <tuple>
 #include <utility>
 
 #include "services/common/check.h"
@@ -34,27 +33,27 @@ void Node::Wake(uint64_t delay_us) {
 
 void Node::RunGroup() {
   wake_us_ = UINT64_MAX;
-  if (in_flight_ || pipeline_->IsBlocked()) return;
+  if (node_->IsInGroup()) return;
   if (serving_ && stopping_ && inputs_.empty()) {
     if (!unreleased_.empty()) return;  // Their replies still need counters.
     if (replica_->held_replies().empty()) return End();
     replica_->EndReplicaWaits();
   }
   group_unix_us_ = WallUs();
-  replica_->Begin(NodeMs(), group_unix_us_);
+  node_->Begin(group_unix_us_);
   std::vector<Input> inputs;
   inputs.swap(inputs_);
-  for (const Input& input : inputs) input(replica_.get());
+  for (const Input& input : inputs) node_->Apply(input);
+  node_->RunWaitingWrites();
   PollLinks();
-  in_flight_ = replica_->TakeOutput();
+  in_flight_ = node_->Stage();
   // No Redis port holds these replies until their flush, so the pipeline has to.
   for (kv::Reply& reply : in_flight_->replies) reply.is_undoable = false;
   env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
   BeginCommit();
 }
 
-// Makes the last commit of an orderly shutdown. After ReleaseClock, no counter may be issued, so the messages
-// of this group are discarded.
+// Makes the last commit of an orderly shutdown.
 void Node::End() {
   ending_ = true;
   std::map<kv::ProposalId, Request> waiting;
@@ -71,10 +70,7 @@ void Node::End() {
     reply.status = MakeError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the node is shutting down");
     Answer(request, std::move(reply));
   }
-  replica_->ReleaseClock();
-  in_flight_ = replica_->TakeOutput();
-  in_flight_->messages.clear();
-  in_flight_->answers.clear();
+  in_flight_ = node_->StageLast();
   env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
   BeginCommit();
 }
@@ -99,19 +95,17 @@ bool Node::Trapped(Step step) {
 }
 
 void Node::FinishGroup() {
-  kv::Output output = *std::exchange(in_flight_, std::nullopt);
+  // A copy, because the observers need the whole output.
+  kv::Output output = *std::exchange(in_flight_, nullptr);
   const bool fails = !output.batch.empty() && disk_->IsFailing();
-  // The pipeline takes these, but the observers need the whole output.
-  auto copies = std::make_tuple(output.messages, output.answers, output.replies);
-  if (!pipeline_->Commit(&output).ok()) {
+  if (!node_->Commit().ok()) {
     env_.observer->OnCommitFailed(index_, output);
     return EndByItself(Loss::kProcess);
   }
-  std::tie(output.messages, output.answers, output.replies) = std::move(copies);
   if (fails) env_.observer->OnSentAfterFailure(index_);
   env_.observer->OnCommitted(index_, output);
   for (const auto& read : std::exchange(output.reads, {})) read();
-  unreleased_.push_back({pipeline_->awaited(), std::nullopt, replica_->readiness()});
+  unreleased_.push_back({node_->pipeline().awaited(), std::nullopt, replica_->readiness()});
   if (!output.batch.empty()) {
     if (Trapped(Step::kBeforeSync)) return;
     unreleased_.back().view = View{disk_->undamaged().Snapshot(), replica_->version_vector(),
@@ -123,25 +117,25 @@ void Node::FinishGroup() {
 // Runs between groups: after each commit, and when a flush ends.
 void Node::AdvancePipeline() {
   const bool may_have_more_replicas = !ended_flushes_.empty() && !replica_->held_replies().empty();
-  for (const uint64_t commit : std::exchange(ended_flushes_, {})) pipeline_->EndFlush(commit, NodeMs());
-  if (const std::optional<uint64_t> commit = pipeline_->BeginFlush(NodeMs())) BeginFlush(*commit);
+  for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
+  kv::RawNode::Ready ready = node_->TakeReady();
+  if (ready.flush) BeginFlush(*ready.flush);
   const bool has_written = ReleaseGroups();
-  kv::CommitPipeline::Released released = pipeline_->TakeReleased();
   if (has_written && Trapped(Step::kBeforeSend)) return;
-  SendMessages(&released);
+  SendMessages(&ready.sendable);
   if (has_written && Trapped(Step::kBeforeReply)) return;
-  SendReplies(released.replies);
+  SendReplies(ready.sendable.replies);
   ServeWaitingReads();
-  if (pipeline_->IsBlocked()) return;
+  if (node_->IsInGroup()) return;
   for (const std::function<void()>& run : std::exchange(after_reservation_, {})) run();
   if (ending_) return EndByItself(Loss::kNothing);
   if (!inputs_.empty() || stopping_ || may_have_more_replicas) return Wake(20);
-  Wake(1000 * std::min({kTickMs, replica_->NextTimeoutMs(), pipeline_->NextTimeoutMs(NodeMs())}));
+  Wake(1000 * std::min(kTickMs, node_->NextTimeoutMs()));
 }
 
 bool Node::ReleaseGroups() {
   bool has_written = false;
-  for (; !unreleased_.empty() && unreleased_.front().awaited <= pipeline_->flushed();
+  for (; !unreleased_.empty() && unreleased_.front().awaited <= node_->pipeline().flushed();
        unreleased_.pop_front()) {
     UnreleasedGroup& group = unreleased_.front();
     has_written |= group.view.has_value();
@@ -153,8 +147,8 @@ bool Node::ReleaseGroups() {
   return has_written;
 }
 
-void Node::SendMessages(kv::CommitPipeline::Released* released) {
-  for (kv::OutgoingMessage& outgoing : released->messages) {
+void Node::SendMessages(kv::CommitPipeline::Sendable* sendable) {
+  for (kv::OutgoingMessage& outgoing : sendable->messages) {
     const PeerLink known = outgoing.peer < links_.size() ? links_[outgoing.peer] : PeerLink();
     const bool has_link = known.state == PeerLink::State::kUp && known.announced == known.link;
     const kv::LinkId link = has_link ? known.link : 0;
@@ -166,7 +160,7 @@ void Node::SendMessages(kv::CommitPipeline::Released* released) {
       env_.observer->OnMishap(packet, {Mishap::Kind::kLost, Mishap::Cause::kLinkGone});
     }
   }
-  for (kv::OutgoingAnswer& outgoing : released->answers) {
+  for (kv::OutgoingAnswer& outgoing : sendable->answers) {
     Packet packet{index_, NodeOfId(outgoing.to), outgoing.link, std::move(outgoing.answer), ++packets_sent_};
     env_.observer->OnSent(packet);
     env_.network->Send(std::move(packet));

@@ -11,10 +11,7 @@
 #include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/failover/failover.h"
-#include "services/kv/core/replication/commit_pipeline.h"
-#include "services/kv/core/replication/replica.h"
-#include "services/kv/core/replication/state_judge.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/outbox.h"
@@ -24,17 +21,8 @@
 namespace lamppost::kv {
 namespace {
 
-// After this time, a group takes no further Redis write, so that slow ones do not delay all replies.
-constexpr uint64_t kGroupMs = 100;
-// While no further flush can begin, or this many writes wait for one, new writes gather for a moment. A group
-// and its flush take as much processor time as tens of writes.
-constexpr size_t kBusyWrites = 8;
-constexpr uint64_t kGatherMs = 2;
+constexpr uint64_t kGatherMs = 2;      // See RawNode::ShouldGatherWrites.
 constexpr uint64_t kKeepAliveMs = 20;  // How often a long group looks after the heartbeats.
-// A single step of a command or commit with this many bytes can take longer than that.
-constexpr uint64_t kStandInBytes = uint64_t{8} << 20;
-constexpr uint64_t kLongWriteWaitMs = 1000;
-constexpr uint64_t kShortFlushMs = 5;
 constexpr uint64_t kSlowFlushMs = 250;
 constexpr uint64_t kSlowDiskWarningPauseMs = 60'000;
 constexpr uint64_t kDiskCheckMs = 200;
@@ -53,13 +41,9 @@ absl::Status Overloaded() {
                             "too many requests are waiting for the storage engine", 100);
 }
 
-absl::Status DiskFull(uint64_t free_bytes, uint64_t spare_bytes, uint64_t reserve_bytes) {
-  return MakeRetryableError(
-      absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
-      absl::StrCat("the disk is full: ", free_bytes >> 20, " MiB are free, but the node needs ",
-                   reserve_bytes >> 20, " MiB in reserve and ", (free_bytes - spare_bytes) >> 20,
-                   " MiB to compact; delete keys, or enlarge the volume"),
-      1000);
+RawNode::Write WriteOf(Driver::QueuedWrite&& write, ProposalId id) {
+  write.proposal.id = id;
+  return {std::move(write.proposal), write.bytes, write.is_long, write.read_only_rank};
 }
 
 // Starts measuring when it is created.
@@ -109,13 +93,13 @@ DriverMeter::DriverMeter()
       flush_seconds(LatencyBounds()),
       commit_writes({1, 4, 16, 64, 256, 1024, 4096}) {}
 
-Driver::Driver(DriverOptions options, Replica* replica, Storage* storage, Outbox* outbox)
+Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox)
     : options_(std::move(options)),
-      replica_(replica),
+      node_(node),
+      replica_(node->replica()),
       storage_(storage),
       outbox_(outbox),
-      data_(replica, storage),
-      pipeline_(std::make_unique<CommitPipeline>(replica, storage)) {}
+      data_(replica_, storage) {}
 
 Driver::~Driver() {
   Stop();
@@ -123,12 +107,13 @@ Driver::~Driver() {
 
 absl::Status Driver::Start() {
   absl::SleepFor(absl::Milliseconds(replica_->StartDelayMs(UnixUs())));
-  judge_ = std::make_unique<StateJudge>(replica_, MonotonicMs());
-  replica_->Begin(MonotonicMs(), UnixUs());
+  node_->Start({.now_us = MonotonicUs,
+                .has_unconfirmed = [this] { return route_.HasUnconfirmed(); },
+                .on_key_changes = options_.on_key_changes,
+                .group_bytes_max = options_.group_bytes_max});
   flushers_.emplace(CommitPipeline::kFlushesMax);
-  Output output = replica_->TakeOutput();
-  if (absl::Status status = Commit(&output); !status.ok()) return status;
-  PublishRoute();
+  node_->Begin(UnixUs());
+  if (absl::Status status = Commit(*node_->Stage()); !status.ok()) return status;
   thread_ = std::thread([this] { Run(); });
   reader_ = std::thread([this] { RunReader(); });
   return absl::OkStatus();
@@ -156,7 +141,11 @@ NodeState Driver::health() const {
 }
 
 bool Driver::HasDiskStalled() const {
-  return pipeline_->HasStalled(MonotonicMs());
+  return node_->HasDiskStalled();
+}
+
+bool Driver::has_failover() const {
+  return node_->failover() != nullptr;
 }
 
 Durability Driver::durability() const {
@@ -253,16 +242,16 @@ void Driver::RunFailoverTasks() {
     tasks.swap(failover_tasks_);
   }
   if (failed_) return;
-  for (const auto& task : tasks) task(options_.failover);
+  for (const auto& task : tasks) task(node_->failover());
 }
 
 void Driver::NoteNewLink() {
-  if (options_.failover == nullptr) return;
+  if (!has_failover()) return;
   PostToFailover([](Failover* failover) { failover->NoteNewLink(MonotonicMs()); }).IgnoreError();
 }
 
 void Driver::ReportDamage() {
-  Post([this](Replica*) { judge_->ReportDamage(); });
+  Post([this](Replica*) { node_->ReportDamage(); });
 }
 
 void Driver::RunBetweenGroups() {
@@ -333,14 +322,9 @@ uint64_t Driver::QuietTickMs() const {
 
 void Driver::AwaitInputs() {
   const uint64_t tick_ms = is_quiet_ ? QuietTickMs() : options_.tick_ms;
-  const uint64_t failover_ms =
-      options_.failover == nullptr || HasDiskStalled() ? UINT64_MAX : options_.failover->NextTimeoutMs();
-  const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs();
   const uint64_t timeout_ms =
-      failed_ ? tick_ms
-              : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms,
-                          read_only_ms, pipeline_->NextTimeoutMs(MonotonicMs())});
-  if (timeout_ms == 0 || (!deferred_.empty() && !replica_->IsCongested() && !DoesLongWriteWait())) return;
+      failed_ ? tick_ms : std::min({tick_ms, node_->NextTimeoutMs(), outbox_->NextTimeoutMs()});
+  if (timeout_ms == 0) return;
   const auto has_more_than_writes = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return queue_.size() > queued_writes_ || !flush_results_.empty() || !between_groups_.empty() ||
            !reservations_.empty() || !failover_tasks_.empty() || !queries_.empty() || stopping_;
@@ -349,8 +333,7 @@ void Driver::AwaitInputs() {
     return !queue_.empty() || has_more_than_writes();
   };
   mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(timeout_ms));
-  const bool is_busy = waiters_.size() >= kBusyWrites && pipeline_->awaited() > pipeline_->flushed();
-  if (!queue_.empty() && (is_busy || pipeline_->IsSaturated()))
+  if (!queue_.empty() && node_->ShouldGatherWrites(waiters_.size()))
     mutex_.AwaitWithTimeout(absl::Condition(&has_more_than_writes), absl::Milliseconds(kGatherMs));
 }
 
@@ -381,6 +364,8 @@ std::vector<Driver::Input> Driver::NextInputs() {
 }
 
 void Driver::Run() {
+  stand_in_.emplace(kKeepAliveMs,
+                    [this](uint64_t progress_ms, uint64_t bytes) { KeepAlive(progress_ms, bytes); });
   replica_->ObserveProgress([this] { KeepAlive(); });
   while (true) {
     std::vector<Input> inputs = NextInputs();
@@ -402,6 +387,7 @@ void Driver::Run() {
   dropped.clear();
   failed.clear();
   replica_->ObserveProgress(nullptr);
+  stand_in_.reset();
   Finish();
 }
 
@@ -409,85 +395,55 @@ void Driver::Run() {
 // clock, because each answer takes a counter.
 void Driver::Finish() {
   if (failed_) return;
-  replica_->EndReplicaWaits();
-  Output output = replica_->TakeOutput();
-  output.urgency = Urgency::kMustBeStable;
-  if (absl::Status status = Commit(&output); !status.ok()) return Fail(status);
-  Dispatch(std::move(output));
+  node_->Begin(read_clock_.BeginGroup());
+  node_->Apply([](Replica* replica) { replica->EndReplicaWaits(); });
+  Output* const output = node_->Stage();
+  output->urgency = Urgency::kMustBeStable;
+  if (absl::Status status = Commit(*output); !status.ok()) return Fail(status);
   FailWaiters(ShuttingDown());
-  replica_->ReleaseClock();
-  if (absl::Status status = replica_->CommitAndFlush(replica_->TakeOutput(), storage_); !status.ok())
-    Fail(status);
+  node_->StageLast();
+  if (absl::Status status = node_->CommitAndFlush(); !status.ok()) Fail(status);
 }
 
 void Driver::RunGroup(absl::Span<Input>* inputs) {
-  const uint64_t flushed = pipeline_->flushed();
-  if (absl::Status status = AdvancePipeline(); !status.ok()) Fail(status);
-  // The end of a short flush needs no group. Any other reason for one ends the next wait.
-  const bool was_short_flush =
-      pipeline_->flushed() > flushed && MonotonicMs() < group_began_ms_ + kShortFlushMs;
-  if (was_short_flush && inputs->empty() && !failed_ && replica_->held_replies().empty()) {
-    PublishRoute();
+  if (absl::Status status = Advance(); !status.ok()) Fail(status);
+  if (!failed_ && inputs->empty() && node_->MaySkipGroup()) {
+    route_.Publish(*node_);
     return NoteResponsiveness();
   }
   RunBetweenGroups();
-  const uint64_t now_ms = group_began_ms_ = MonotonicMs();
+  const uint64_t now_ms = MonotonicMs();
   next_keep_alive_ms_ = now_ms + kKeepAliveMs;
-  if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) {
-    next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
-    next_disk_check_ms_ = now_ms + kDiskCheckMs;
-    CheckDisk();
-  }
-  replica_->key_changes()->set_has_events(reports_key_events_);
-  data_.BeginGroup();
-  if (!failed_) replica_->Begin(now_ms, read_clock_.BeginGroup());
-  AnnounceKeyChanges();
-  // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
-  // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
-  if (has_polled) Poll(now_ms);
-  if (!failed_ && !MustDefer()) Prefetch(*inputs);
+  if (!failed_) {
+    if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) CheckDisk();
+    replica_->key_changes()->set_has_events(reports_key_events_);
+    data_.BeginGroup();
+    node_->Begin(read_clock_.BeginGroup());
+    // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
+    // inputs, too.
+    if (has_polled) Poll(now_ms);
+    if (!node_->MustDefer()) Prefetch(*inputs);
+  }
   size_t writes = 0;
-  const uint64_t full_at_bytes = replica_->written_bytes() + options_.group_bytes_max;
-  for (; !inputs->empty() && replica_->written_bytes() <= full_at_bytes; inputs->remove_prefix(1)) {
+  for (; !inputs->empty() && (failed_ || !node_->IsGroupFull()); inputs->remove_prefix(1)) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
-    ApplyReadOnly();
   }
-  while (!deferred_.empty() && !MustDefer() && !DoesLongWriteWait() &&
-         replica_->written_bytes() <= full_at_bytes) {
-    ApplyWrite(TakeDeferred());
-    ApplyReadOnly();
-  }
-  ApplyReadOnly();
-  undoable_writes_ = 0;
+  if (!failed_) node_->RunWaitingWrites();
   ReserveCounters();
   RunQueries();
   RunFailoverTasks();
   if (failed_) return;
-  const bool has_stalled = HasDiskStalled();
-  if (has_stalled) WarnOfSlowDisk(CommitPipeline::kStallMs);
-  Failover* const failover = has_stalled ? nullptr : options_.failover;
-  if (failover != nullptr) {
-    is_deciding_ = true;
-    failover->Step(MonotonicMs(), judge_->service_level());
-    is_deciding_ = false;
-  }
+  deferred_writes_ = node_->backlog().writes;
+  deferred_bytes_ = node_->backlog().bytes;
+  if (HasDiskStalled()) WarnOfSlowDisk(CommitPipeline::kStallMs);
   if (now_ms >= next_poll_ms_ || outbox_->NextTimeoutMs() == 0) {
     Poll(now_ms);
     has_polled = true;
   }
-  Output output = replica_->TakeOutput();
-  if (failover != nullptr) failover->WriteTo(&output);
-  if (absl::Status status = Commit(&output); !status.ok()) return Fail(status);
-  PublishRoute();
-  if (failover != nullptr) {
-    for (OutgoingHeartbeat& outgoing : failover->TakeHeartbeats())
-      outbox_->SendHeartbeat(outgoing.peer, std::move(outgoing.heartbeat));
-    if (const std::optional<WitnessCall> call = failover->TakeWitnessCall()) outbox_->CallWitness(*call);
-  }
+  if (absl::Status status = Commit(*node_->Stage()); !status.ok()) return Fail(status);
   if (writes > 0) meter_.commit_writes.Observe(static_cast<double>(writes));
-  Dispatch(std::move(output));
   is_quiet_ = has_polled && outbox_->IsQuiet(QuietTickMs());
 }
 
@@ -510,104 +466,43 @@ void Driver::Poll(uint64_t now_ms) {
   outbox_->Poll(now_ms);
 }
 
-bool Driver::MustDefer() const {
-  return replica_->IsCongested() || (undoable_writes_ > 0 && MonotonicMs() >= group_began_ms_ + kGroupMs);
-}
-
-// Writes over gRPC and those of peers may keep some commit unconfirmed all the time. REQUIRES: a write is
-// deferred.
-bool Driver::DoesLongWriteWait() {
-  if (!deferred_.front().is_long) return false;
-  if (!long_write_due_ms_) long_write_due_ms_ = MonotonicMs() + kLongWriteWaitMs;
-  return undoable_writes_ > 0 || (route_.HasUnconfirmed() && MonotonicMs() < *long_write_due_ms_);
-}
-
 void Driver::Apply(Input&& input) {
   if (auto* task = std::get_if<Task>(&input)) {
-    if (!failed_) (*task)(replica_);
-    return AnnounceKeyChanges();
+    if (!failed_) node_->Apply(*task);
+    return;
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
-  if (write.read_only_rank) return ProposeFirst(std::move(write));
-  const bool waits = write.proposal.is_undoable ? !deferred_.empty() || write.is_long || MustDefer()
-                                                : deferred_writes_ > 0 || replica_->IsCongested();
-  if (!waits) return ApplyWrite(std::move(write));
-  if (!write.proposal.is_undoable) {
-    ++deferred_writes_;
-    deferred_bytes_ += write.bytes;
-  }
-  deferred_.push_back(std::move(write));
+  waiters_.emplace(next_proposal_, AppliedWrite{write.waiter, write.began});
+  node_->Propose(WriteOf(std::move(write), next_proposal_++));
 }
 
 void Driver::ProposeFirst(QueuedWrite write) {
-  if (!write.read_only_rank) return deferred_.push_front(std::move(write));
-  const TimeShare::Rank rank = *write.read_only_rank;
-  read_only_.emplace(rank, std::move(write));
+  waiters_.emplace(next_proposal_, AppliedWrite{write.waiter, write.began});
+  node_->ProposeFirst(WriteOf(std::move(write), next_proposal_++));
 }
 
-Driver::QueuedWrite Driver::TakeDeferred() {
-  QueuedWrite write = std::move(deferred_.front());
-  deferred_.pop_front();
-  if (write.is_long) long_write_due_ms_.reset();
-  if (!write.proposal.is_undoable) {
-    --deferred_writes_;
-    deferred_bytes_ -= write.bytes;
-  }
-  return write;
-}
-
-void Driver::ApplyWrite(QueuedWrite&& write) {
-  if (write.proposal.is_undoable) ++undoable_writes_;
-  write.proposal.id = next_proposal_++;
-  waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
-  replica_->Propose(std::move(write.proposal));
-  AnnounceKeyChanges();
-}
-
-// Runs after each write, so that a blocked reader sees an entry that the next write removes.
-void Driver::ApplyReadOnly() {
-  while (!read_only_.empty() && read_only_share_.WaitMs() == 0) {
-    const TimeShare::Clock::time_point began = TimeShare::Clock::now();
-    ApplyWrite(std::move(read_only_.extract(read_only_.begin()).mapped()));
-    read_only_share_.Spend(began);
-  }
-}
-
-void Driver::AnnounceKeyChanges() {
-  if (!options_.on_key_changes || failed_) return;
-  KeyChanges* const changes = replica_->key_changes();
-  options_.on_key_changes(changes->From(std::exchange(announced_key_changes_, changes->Seal())));
-}
-
-absl::Status Driver::Commit(Output* output) {
-  const Failover* const failover = options_.failover;
-  if (options_.has_redis_port) {
-    const Route independent;
-    route_.AddCommit({WrittenKeys(output->key_changes), pipeline_->awaited_by_next_writes(),
-                      failover == nullptr ? 0 : failover->position()},
-                     failover == nullptr ? independent : failover->route());
-  }
-  NodeState state = judge_->Update(MonotonicMs(), output->answers);
-  if (state == NodeState::kServing && failover != nullptr && !failover->status().is_ready)
-    state = NodeState::kJoining;
-  for (OutgoingAnswer& outgoing : output->answers) outgoing.answer.service_level = judge_->service_level();
-
-  read_clock_.StayBefore(output->next_expiry_unix_ms);
+// RocksDB reports no progress within one write. KeepAlive uses no state that this write changes.
+absl::Status Driver::Commit(const Output& output) {
+  if (options_.has_redis_port) route_.AddCommit(*node_);
+  read_clock_.StayBefore(output.next_expiry_unix_ms);
   const Stopwatch stopwatch;
-  KeepAliveWhileHandling(output->batch.bytes());
-  if (absl::Status status = pipeline_->Commit(output, [this] { stand_in_.reset(); }); !status.ok())
-    return status;
+  const bool is_covered = stand_in_ && !output.batch.empty();
+  if (is_covered) stand_in_->Cover(StandIn::Sign::kProcessorTime, output.batch.bytes());
+  absl::Status status = node_->Commit([&] {
+    if (is_covered) stand_in_->Uncover();
+  });
+  if (!status.ok()) return status;
   read_clock_.EndGroup();
-  if (!output->batch.empty()) {
+  if (!output.batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
-    meter_.committed_bytes.fetch_add(output->batch.bytes(), std::memory_order_relaxed);
+    meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
   }
   // Before the messages leave, because the outbox may trace their fate.
-  if (options_.on_trace && !output->trace.points.empty()) options_.on_trace(*output);
-  data_.Add(*output, state, pipeline_->awaited());
-  absl::Status status = AdvancePipeline();
-  while (status.ok() && pipeline_->IsBlocked()) status = AwaitFlush();
+  if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output);
+  data_.Add(output, node_->state(), node_->pipeline().awaited());
+  status = Advance();
+  while (status.ok() && node_->IsInGroup()) status = AwaitFlush();
   return status;
 }
 
@@ -619,7 +514,7 @@ absl::Status Driver::AwaitFlush() {
     absl::MutexLock lock(&mutex_);
     mutex_.AwaitWithTimeout(absl::Condition(&has_ended), absl::Milliseconds(kKeepAliveMs));
   }
-  return AdvancePipeline();
+  return Advance();
 }
 
 absl::Status Driver::EndFlushes() {
@@ -631,25 +526,29 @@ absl::Status Driver::EndFlushes() {
   for (const FlushResult& result : results) {
     flush_status_.Update(result.status);
     if (!flush_status_.ok()) break;
-    pipeline_->EndFlush(result.commit, MonotonicMs());
+    node_->EndFlush(result.commit);
     if (result.duration_ms >= kSlowFlushMs) WarnOfSlowDisk(result.duration_ms);
   }
   return flush_status_;
 }
 
-absl::Status Driver::AdvancePipeline() {
+absl::Status Driver::Advance() {
   const absl::Status status = EndFlushes();
   if (failed_) return absl::OkStatus();
   if (!status.ok()) return status;
-  data_.Publish(pipeline_->flushed());
-  CommitPipeline::Released released = pipeline_->TakeReleased();
-  for (OutgoingMessage& outgoing : released.messages)
+  data_.Publish(node_->pipeline().flushed());
+  RawNode::Ready ready = node_->TakeReady();
+  for (OutgoingMessage& outgoing : ready.sendable.messages)
     outbox_->Send(outgoing.peer, std::move(outgoing.message));
-  // After the Syncs, because the replicas have the longer way to their flush.
-  if (const std::optional<uint64_t> commit = pipeline_->BeginFlush(MonotonicMs()))
-    flushers_->Post([this, commit] { Flush(*commit); });
-  for (const OutgoingAnswer& outgoing : released.answers) outbox_->SendAnswer(outgoing);
-  SendReplies(released.replies);
+  // After the Syncs, because the replica has the longer way to its flush.
+  if (ready.flush) flushers_->Post([this, commit = *ready.flush] { Flush(commit); });
+  for (const OutgoingAnswer& outgoing : ready.sendable.answers) outbox_->SendAnswer(outgoing);
+  SendReplies(ready.sendable.replies);
+  if (!ready.output) return absl::OkStatus();
+  route_.Publish(*node_);
+  if (ready.heartbeat) outbox_->SendHeartbeat(ready.heartbeat->peer, std::move(ready.heartbeat->heartbeat));
+  if (ready.witness_call) outbox_->CallWitness(*ready.witness_call);
+  Dispatch(*std::move(ready.output), ready.announced_key_changes);
   return absl::OkStatus();
 }
 
@@ -671,58 +570,46 @@ void Driver::WarnOfSlowDisk(uint64_t flush_ms) {
 }
 
 // Runs in the middle of a long group, or while its commit blocks the pipeline.
-void Driver::KeepAlive() {
+void Driver::KeepAlive(uint64_t progress_ms, uint64_t bytes) {
   absl::MutexLock lock(&keep_alive_mutex_);
   const uint64_t now_ms = MonotonicMs();
   if (now_ms < next_keep_alive_ms_) return;
   next_keep_alive_ms_ = now_ms + kKeepAliveMs;
-  if (is_deciding_) return NoteResponsiveness();  // A large undo sends no heartbeats, but is no hang.
   if (!EndFlushes().ok()) return;
-  if (pipeline_->HasStalled(now_ms)) return WarnOfSlowDisk(CommitPipeline::kStallMs);
-  if (options_.failover != nullptr) {
-    RunFailoverTasks();
-    Failover::Liveness liveness = options_.failover->KeepAlive(MonotonicMs());
-    if (liveness.lease_ends_ms) route_.ExtendLease(*liveness.lease_ends_ms);
-    for (OutgoingHeartbeat& outgoing : liveness.heartbeats)
-      outbox_->SendHeartbeat(outgoing.peer, std::move(outgoing.heartbeat));
-  }
+  std::optional<Failover::Liveness> liveness =
+      node_->KeepAlive({progress_ms, bytes}, [this] { RunFailoverTasks(); });
+  if (HasDiskStalled()) WarnOfSlowDisk(CommitPipeline::kStallMs);
+  if (!liveness) return;
+  if (liveness->lease_ends_ms) route_.ExtendLease(*liveness->lease_ends_ms);
+  if (auto& outgoing = liveness->heartbeat)
+    outbox_->SendHeartbeat(outgoing->peer, std::move(outgoing->heartbeat));
   NoteResponsiveness();
 }
 
-// Neither RocksDB nor Lua reports progress within one operation. KeepAlive uses no state that a command or
-// the write of a batch changes.
-void Driver::KeepAliveWhileHandling(uint64_t bytes) {
-  if (bytes < kStandInBytes) return;
-  if (!stand_in_) stand_in_.emplace(kKeepAliveMs, [this] { KeepAlive(); });
-  stand_in_->Allow(bytes / CommitPipeline::kSlowDiskBytesPerMs);
+bool Driver::HoldsUpEarlierWrites() const {
+  return node_->HoldsUpEarlierWrites();
 }
 
+// Lua reports no progress within one function. KeepAlive uses no state that a command changes.
 const char* Driver::ContinueCommand(uint64_t memory_bytes) {
   KeepAlive();
-  KeepAliveWhileHandling(memory_bytes);
+  stand_in_->Cover(StandIn::Sign::kCalls, memory_bytes);
   absl::MutexLock lock(&keep_alive_mutex_);
   RunQueries();
-  return options_.failover == nullptr ? nullptr : options_.failover->WhyStepIsDue(MonotonicMs());
-}
-
-void Driver::PublishRoute() {
-  const Failover* const failover = options_.failover;
-  const Release release = failover == nullptr ? Release() : failover->release();
-  if (failover != nullptr) route_.Publish(failover->route(), release.lease_ends_ms, failover->status());
-  route_.Confirm(pipeline_->flushed(), release);
+  return node_->WhyAbortCommand();
 }
 
 void Driver::NoteResponsiveness() {
   const uint64_t now_ms = MonotonicMs();
-  const uint64_t timeout_ms = options_.failover == nullptr ? 0 : options_.failover->options().timeout_ms;
-  if (route_.Serves(now_ms) && !pipeline_->HasStalled(now_ms))
+  const Failover* const failover = node_->failover();
+  const uint64_t timeout_ms = failover == nullptr ? 0 : failover->options().timeout_ms;
+  if (route_.Serves(now_ms) && !HasDiskStalled())
     responsive_until_ms_ = now_ms + std::max(timeout_ms, 2 * QuietTickMs());
-  if (options_.failover != nullptr && options_.failover->route().kind == Route::Kind::kRefuse)
-    responsive_until_ms_ = 0;
+  if (failover != nullptr && failover->route().kind == Route::Kind::kRefuse) responsive_until_ms_ = 0;
   if (options_.on_publish) options_.on_publish();
 }
 
-void Driver::Dispatch(Output output) {
+void Driver::Dispatch(Output output, size_t announced_key_changes) {
   if (!output.reads.empty()) {
     absl::MutexLock lock(&reads_mutex_);
     for (std::function<void()>& read : output.reads) reads_.push_back(std::move(read));
@@ -733,8 +620,7 @@ void Driver::Dispatch(Output output) {
   SendReplies(output.replies);
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
   const absl::Span<const KeyChange> changes = output.key_changes;
-  if (options_.on_key_changes)
-    options_.on_key_changes(changes.subspan(std::exchange(announced_key_changes_, 0)));
+  if (options_.on_key_changes) options_.on_key_changes(changes.subspan(announced_key_changes));
   if (options_.on_group) options_.on_group(PeerCounts(replica_), changes);
   NoteResponsiveness();
 }
@@ -777,41 +663,25 @@ void Driver::Fail(const absl::Status& status) {
 void Driver::FailWaiters(const absl::Status& why) {
   for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
-  while (!deferred_.empty()) TakeDeferred().waiter->Done(why);
-  for (const auto& [rank, write] : std::exchange(read_only_, {})) write.waiter->Done(why);
 }
 
-// | less than                          | the node stores only                              |
-// | the reserve is spare               | deletions, and the writes of its peers            |
-// | a quarter of the reserve is spare  | deletions                                         |
-// | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
 void Driver::CheckDisk() {
-  if (options_.data_directory.empty() || failed_) return;
+  next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
+  next_disk_check_ms_ = MonotonicMs() + kDiskCheckMs;
+  if (options_.data_directory.empty()) return;
   const absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
-  const std::optional<absl::Status> refusal = replica_->WriteRefusal();
-  if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
-  replica_->SetFreeDiskBytes(*free_bytes);
-  const bool full = spare_bytes < options_.disk_reserve_bytes;
-  if (full != disk_full_) {
-    Log(full ? LogLevel::kError : LogLevel::kInfo,
-        full ? "the disk is full: rejecting writes except deletions"
-             : "the disk has free space again: accepting writes",
-        {{"free_bytes", *free_bytes},
-         {"compaction_bytes", *free_bytes - spare_bytes},
-         {"reserve_bytes", options_.disk_reserve_bytes}});
-  }
-  if (full) {
-    Exempt exempt = Exempt::kDeletionsAndPeers;
-    if (spare_bytes < options_.disk_reserve_bytes / 4) exempt = Exempt::kDeletions;
-    if (*free_bytes < options_.disk_reserve_bytes / 32) exempt = Exempt::kNothing;
-    replica_->RefuseWrites(DiskFull(*free_bytes, spare_bytes, options_.disk_reserve_bytes), exempt);
-  } else if (disk_full_) {
-    replica_->RefuseWrites(std::nullopt);
-  }
-  disk_full_ = full;
+  const bool was_full = node_->is_disk_full();
+  node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes});
+  if (node_->is_disk_full() == was_full) return;
+  Log(was_full ? LogLevel::kInfo : LogLevel::kError,
+      was_full ? "the disk has free space again: accepting writes"
+               : "the disk is full: rejecting writes except deletions",
+      {{"free_bytes", *free_bytes},
+       {"compaction_bytes", *free_bytes - spare_bytes},
+       {"reserve_bytes", options_.disk_reserve_bytes}});
 }
 
 void Driver::RunReader() {

@@ -1,8 +1,8 @@
-// The thread that owns the replica. It collects inputs into groups, commits each group once, and sends
-// messages and replies when its CommitPipeline releases them. Further threads flush the commits meanwhile, so
-// under load many groups share an fsync. Another one reads the data for peers that catch up.
+// The threads of a node, and its queue. The driver's thread is the host of a RawNode, which makes all
+// decisions. Further threads flush the commits meanwhile, so under load many groups share an fsync. Another
+// one reads the data for peers that catch up.
 //
-// During a large command or commit, a StandIn may send the heartbeats. It then counts as the driver's thread
+// During a long command or commit, a StandIn may send the heartbeats. It then counts as the driver's thread
 // for PostToFailover, Outbox::SendHeartbeat and DriverOptions::on_publish.
 //
 // All public members are thread-safe unless noted, and none waits for the disk.
@@ -15,7 +15,6 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -34,6 +33,7 @@
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/time_share.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/key_changes.h"
@@ -44,22 +44,20 @@
 #include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
 #include "services/kv/driver/stand_in.h"
-#include "services/kv/driver/time_share.h"
 #include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
 // Only declared, so that a change of replication does not recompile the Redis port.
-class CommitPipeline;
 class Failover;
 class Outbox;
+class RawNode;
 class Replica;
-class StateJudge;
 struct Output;
 
 // Receives the result of a write. Done is called exactly once, on the driver's thread, and must not block. An
-// undoable write is only committed by then, so its client has to wait for PublishedRoute::MayRelease.
+// undoable write is only committed by then, so its client has to wait for PublishedRoute::MaySend.
 class WriteWaiter {
  public:
   virtual ~WriteWaiter() = default;
@@ -86,8 +84,6 @@ class PeerCounts {
 };
 
 struct DriverOptions {
-  // Runs beside the replica, and must outlive the driver. Null: the node has no primary.
-  Failover* failover = nullptr;
   bool has_redis_port = false;       // Only then does route() track the unconfirmed keys.
   uint64_t tick_ms = 50;             // The maximum time between two groups, unless the outbox is quiet.
   size_t queued_writes_max = 20000;  // Beyond it: RESOURCE_EXHAUSTED.
@@ -138,13 +134,12 @@ class Driver {
     WriteWaiter* waiter;
     absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-    bool is_long = false;  // It runs only once it would not hold up earlier writes, or after a second.
-    // Set if its user may not write. Such transactions have a TimeShare, and run in the order of their ranks.
+    bool is_long = false;  // These two as in RawNode::Write.
     std::optional<TimeShare::Rank> read_only_rank = std::nullopt;
   };
 
   // All must outlive the driver.
-  Driver(DriverOptions options, Replica* replica, Storage* storage, Outbox* outbox);
+  Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox);
   ~Driver();
   Driver(const Driver&) = delete;
   Driver& operator=(const Driver&) = delete;
@@ -194,12 +189,12 @@ class Driver {
   // For a command that takes long. Call these three only within Proposal::transact.
   //
   // Whether earlier writes are unconfirmed. Their replies and the reads of their keys wait for the command.
-  bool HoldsUpEarlierWrites() const { return undoable_writes_ > 1 || route_.HasUnconfirmed(); }
+  bool HoldsUpEarlierWrites() const;
   // Sends heartbeats and answers queries. Returns why the command should be aborted, or null. memory_bytes:
   // of the command; the more it has, the longer it may take until the next call.
   const char* ContinueCommand(uint64_t memory_bytes);
   // Call it after the last ContinueCommand.
-  void EndCommand() { stand_in_.reset(); }
+  void EndCommand() { stand_in_->Uncover(); }
   // Reports that some node has opened a link to this one.
   void NoteNewLink();
 
@@ -215,6 +210,7 @@ class Driver {
   // As CommitPipeline::HasStalled. Driver's thread only.
   bool HasDiskStalled() const;
   const DriverOptions& options() const { return options_; }
+  bool has_failover() const;
   Durability durability() const;
   // For gRPC clients.
   const PublishedData& data() const { return data_; }
@@ -267,26 +263,19 @@ class Driver {
   void RunFailoverTasks() ABSL_LOCKS_EXCLUDED(mutex_);
   void RunQueries() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
-  bool MustDefer() const;
-  bool DoesLongWriteWait();
   void Apply(Input&& input);
-  QueuedWrite TakeDeferred();
-  void ApplyWrite(QueuedWrite&& write);
-  void ApplyReadOnly();
-  void AnnounceKeyChanges();
-  // Returns once the next group may begin.
-  absl::Status Commit(Output* output);
+  // Returns once the group has ended.
+  absl::Status Commit(const Output& output);
   absl::Status AwaitFlush() ABSL_LOCKS_EXCLUDED(mutex_);
   absl::Status EndFlushes() ABSL_LOCKS_EXCLUDED(mutex_);
-  // Takes the results of flushes, begins the next one, and sends the output that the pipeline releases.
-  absl::Status AdvancePipeline() ABSL_LOCKS_EXCLUDED(mutex_);
+  // Takes the results of flushes, and carries out RawNode::TakeReady.
+  absl::Status Advance() ABSL_LOCKS_EXCLUDED(mutex_);
   void Flush(uint64_t commit) ABSL_LOCKS_EXCLUDED(mutex_);
   void WarnOfSlowDisk(uint64_t flush_ms);
-  void KeepAlive() ABSL_LOCKS_EXCLUDED(keep_alive_mutex_);
-  void KeepAliveWhileHandling(uint64_t bytes);
-  void PublishRoute();
+  void KeepAlive(uint64_t progress_ms = MonotonicMs(), uint64_t bytes = 0)
+      ABSL_LOCKS_EXCLUDED(keep_alive_mutex_);
   void NoteResponsiveness();
-  void Dispatch(Output output);
+  void Dispatch(Output output, size_t announced_key_changes);
   void SendReplies(const std::vector<Reply>& replies);
   void Fail(const absl::Status& status);
   void FailWaiters(const absl::Status& why);
@@ -294,6 +283,7 @@ class Driver {
   void Finish();
 
   const DriverOptions options_;
+  RawNode* const node_;
   Replica* const replica_;
   Storage* const storage_;
   Outbox* const outbox_;
@@ -315,6 +305,9 @@ class Driver {
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<FlushResult> flush_results_ ABSL_GUARDED_BY(mutex_);
+  // Copies of RawNode::backlog, which counts towards the limits of the queue.
+  std::atomic<size_t> deferred_writes_{0};
+  std::atomic<uint64_t> deferred_bytes_{0};
 
   // The reader has a mutex of its own, because a thread that waits for a condition slows down every unlock.
   absl::Mutex reads_mutex_;
@@ -323,35 +316,20 @@ class Driver {
   bool reader_stopping_ ABSL_GUARDED_BY(reads_mutex_) = false;
 
   // Driver thread only.
-  const std::unique_ptr<CommitPipeline> pipeline_;
-  std::unique_ptr<StateJudge> judge_;  // Set by Start.
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
-  // Writes that wait for MustDefer, or behind ProposeFirst. The undoable ones are bounded, because each Redis
-  // session has one batch. The others count towards the limits of the queue, so any thread reads their sums.
-  std::deque<QueuedWrite> deferred_;
-  std::atomic<size_t> deferred_writes_{0};
-  std::atomic<uint64_t> deferred_bytes_{0};
-  std::multimap<TimeShare::Rank, QueuedWrite> read_only_;  // Bounded in the same way as the undoable ones.
-  TimeShare read_only_share_;
-  size_t announced_key_changes_ = 0;                     // Of the present group.
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
-  uint64_t group_began_ms_ = 0;
-  size_t undoable_writes_ = 0;                 // In the present group.
-  std::optional<uint64_t> long_write_due_ms_;  // While a long write waits.
-  absl::Status flush_status_;                  // The first error.
-  bool is_deciding_ = false;                   // Within Failover::Step.
+  absl::Status flush_status_;                            // The first error.
   uint64_t next_keep_alive_ms_ = UINT64_MAX;
   uint64_t next_slow_disk_warning_ms_ = 0;
   uint64_t next_poll_ms_ = 0;
   uint64_t next_disk_check_ms_ = 0;
   uint64_t next_disk_check_bytes_ = 0;  // Of DriverMeter::committed_bytes.
   bool is_quiet_ = false;               // The outbox was quiet at the end of the latest group.
-  bool disk_full_ = false;
   bool failed_ = false;
 
-  absl::Mutex keep_alive_mutex_;  // Lets the driver's thread and its stand-in take turns.
-  std::optional<StandIn> stand_in_;
+  absl::Mutex keep_alive_mutex_;     // Lets the driver's thread and its stand-in take turns.
+  std::optional<StandIn> stand_in_;  // While the driver's thread runs.
   std::thread thread_;
   std::optional<WorkerThread> flushers_;
   std::thread reader_;

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "services/kv/core/node/raw_node.h"
+
 namespace lamppost::kv {
 
 Route PublishedRoute::route() const {
@@ -28,19 +30,31 @@ bool PublishedRoute::Serves(uint64_t now_ms) const {
   return has_primary && now_ms < lease_ends_ms_;
 }
 
+void PublishedRoute::AddCommit(const RawNode& node) {
+  const Route independent;
+  AddCommit(node.StagedCommit(), node.failover() == nullptr ? independent : node.failover()->route());
+}
+
+void PublishedRoute::Publish(const RawNode& node) {
+  const Failover* const failover = node.failover();
+  const Clearance clearance = failover == nullptr ? Clearance() : failover->clearance();
+  if (failover != nullptr) Publish(failover->route(), clearance.lease_ends_ms, failover->status());
+  Confirm(node.pipeline().flushed(), clearance);
+}
+
 void PublishedRoute::AddCommit(UnconfirmedKeys::Commit commit, const Route& route) {
   absl::MutexLock lock(&keys_mutex_);
   keys_.Add(std::move(commit), route);
   commit_number_ = keys_.latest();
 }
 
-void PublishedRoute::Confirm(uint64_t flushed, const Release& release) {
+void PublishedRoute::Confirm(uint64_t flushed, const Clearance& clearance) {
   absl::MutexLock lock(&keys_mutex_);
-  keys_.Confirm(flushed, release);
+  keys_.Confirm(flushed, clearance);
   confirmed_ = keys_.confirmed();
 }
 
-// MayRelease reads the route version last, so an old connection never gets the release of a new route
+// MaySend reads the route version last, so an old connection never gets the clearance of a new route
 // version. A new connection begins with route(), which waits for the lock.
 void PublishedRoute::Publish(const Route& route, uint64_t lease_ends_ms, const FailoverStatus& status) {
   absl::MutexLock lock(&mutex_);

@@ -15,6 +15,8 @@
 
 namespace lamppost::kv {
 
+class RawNode;
+
 class PublishedRoute {
  public:
   PublishedRoute() { route_.kind = Route::Kind::kExecute; }
@@ -32,16 +34,19 @@ class PublishedRoute {
   bool HasUnconfirmed() const { return commit_number_ > confirmed_; }
   // Whether output with this commit number may be sent to a connection of this route version. now_ms:
   // MonotonicMs, read after the output was complete.
-  bool MayRelease(uint64_t route_version, uint64_t commit_number, uint64_t now_ms) const {
+  bool MaySend(uint64_t route_version, uint64_t commit_number, uint64_t now_ms) const {
     return commit_number <= confirmed_ && now_ms < lease_ends_ms_ && route_version == version_;
   }
   // Whether clients have a primary, and this node its lease if it is that primary.
   bool Serves(uint64_t now_ms) const;
 
-  // For the driver: the first before a commit, the next two after it, in this order.
+  // For the node's host: the first between RawNode::Stage and Commit, the second after a group or a flush.
+  void AddCommit(const RawNode& node);
+  void Publish(const RawNode& node);
+  // The parts of these.
   void AddCommit(UnconfirmedKeys::Commit commit, const Route& route);
   void Publish(const Route& route, uint64_t lease_ends_ms, const FailoverStatus& status);
-  void Confirm(uint64_t flushed, const Release& release);
+  void Confirm(uint64_t flushed, const Clearance& clearance);
   void ExtendLease(uint64_t lease_ends_ms) { lease_ends_ms_ = lease_ends_ms; }
 
  private:

@@ -1,27 +1,67 @@
 #include "services/kv/driver/stand_in.h"
 
-#include <algorithm>
+#include <pthread.h>
+
 #include <utility>
 
 #include "absl/time/time.h"
+#include "services/common/check.h"
 #include "services/common/host.h"
 
 namespace lamppost::kv {
+namespace {
 
-StandIn::StandIn(uint64_t period_ms, std::function<void()> task)
-    : thread_([this, period_ms, task = std::move(task)] {
-        while (!is_dismissed_.WaitForNotificationWithTimeout(absl::Milliseconds(period_ms))) {
-          if (MonotonicMs() < end_ms_) task();
-        }
-      }) {}
+// After this many periods without a step, the thread sleeps until the next one. Under load, no step has to
+// wake it.
+constexpr uint64_t kIdlePeriodsMax = 5;
+
+absl::Duration TimeOf(clockid_t clock) {
+  timespec time = {};
+  clock_gettime(clock, &time);
+  return absl::DurationFromTimespec(time);
+}
+
+}  // namespace
+
+StandIn::StandIn(uint64_t period_ms, Task task) : period_ms_(period_ms), task_(std::move(task)) {
+  LAMPPOST_CHECK(pthread_getcpuclockid(pthread_self(), &owner_clock_) == 0, "a thread has a processor clock");
+  thread_ = std::thread([this] { Run(); });
+}
 
 StandIn::~StandIn() {
-  is_dismissed_.Notify();
+  {
+    absl::MutexLock lock(&mutex_);
+    is_dismissed_ = true;
+    wake_.Signal();
+  }
   thread_.join();
 }
 
-void StandIn::Allow(uint64_t duration_ms) {
-  end_ms_ = std::max(end_ms_.load(), MonotonicMs() + duration_ms);
+void StandIn::Cover(Sign sign, uint64_t bytes) {
+  const uint64_t now_ms = MonotonicMs();
+  absl::MutexLock lock(&mutex_);
+  step_ = {sign, bytes, now_ms, now_ms};
+  if (std::exchange(idle_periods_, 0) > kIdlePeriodsMax) wake_.Signal();
+}
+
+void StandIn::Uncover() {
+  absl::MutexLock lock(&mutex_);
+  step_.reset();
+}
+
+void StandIn::Run() {
+  absl::Duration used;
+  absl::MutexLock lock(&mutex_);
+  while (!is_dismissed_) {
+    idle_periods_ = step_ ? 0 : idle_periods_ + 1;
+    wake_.WaitWithTimeout(
+        &mutex_, idle_periods_ > kIdlePeriodsMax ? absl::InfiniteDuration() : absl::Milliseconds(period_ms_));
+    const uint64_t now_ms = MonotonicMs();
+    if (!step_ || now_ms < step_->covered_ms + period_ms_) continue;
+    const absl::Duration before = std::exchange(used, TimeOf(owner_clock_));
+    if (step_->sign == Sign::kProcessorTime && used != before) step_->progress_ms = now_ms;
+    task_(step_->progress_ms, step_->bytes);
+  }
 }
 
 }  // namespace lamppost::kv

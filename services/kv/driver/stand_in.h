@@ -1,32 +1,55 @@
-// Runs a periodic task on a thread of its own, while its owner is in work that cannot report progress.
+// Runs a periodic task on a thread of its own, while its owner is in a step that cannot do so itself.
 //
-// The task runs only for the time that the owner has allowed, so an owner that is stuck still falls silent.
-//
-// Only the owner's thread may call the functions.
+// Only the thread that has created the stand-in may call its functions.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_STAND_IN_H_
 #define LAMPPOST_SERVICES_KV_DRIVER_STAND_IN_H_
 
-#include <atomic>
 #include <cstdint>
+#include <ctime>
 #include <functional>
+#include <optional>
 #include <thread>
 
-#include "absl/synchronization/notification.h"
+#include "absl/synchronization/mutex.h"
 
 namespace lamppost::kv {
 
 class StandIn {
  public:
-  StandIn(uint64_t period_ms, std::function<void()> task);
-  // Waits for a run of the task that is in progress.
+  // What shows that the owner makes progress.
+  enum class Sign {
+    kCalls,          // Only a further call of Cover. A script can use the processor for ever.
+    kProcessorTime,  // Also that its thread has run.
+  };
+  // Gets the time of the owner's latest progress by MonotonicMs, and the argument of Cover.
+  using Task = std::function<void(uint64_t progress_ms, uint64_t bytes)>;
+
+  StandIn(uint64_t period_ms, Task task);
   ~StandIn();
 
-  // Lets the task run for at least this time from now on.
-  void Allow(uint64_t duration_ms);
+  // Begins or continues a step. The task runs only if the step takes longer than the period.
+  void Cover(Sign sign, uint64_t bytes);
+  // Ends the step, if there is one. Waits for a run of the task that is in progress.
+  void Uncover();
 
  private:
-  std::atomic<uint64_t> end_ms_{0};  // By MonotonicMs.
-  absl::Notification is_dismissed_;
+  struct Step {
+    Sign sign;
+    uint64_t bytes;
+    uint64_t covered_ms;
+    uint64_t progress_ms;
+  };
+
+  void Run();
+
+  const uint64_t period_ms_;
+  const Task task_;
+  clockid_t owner_clock_ = {};
+  absl::Mutex mutex_;
+  absl::CondVar wake_;
+  std::optional<Step> step_ ABSL_GUARDED_BY(mutex_);
+  uint64_t idle_periods_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool is_dismissed_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 

@@ -18,6 +18,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/samples.h"
@@ -155,11 +156,10 @@ class DriverTest : public ::testing::Test {
     replica_options.node_id = "A";
     replica_options.cluster = "test";
     replica_options.boot_id = 1;
-    absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(replica_options, &storage_);
-    ASSERT_TRUE(replica.ok());
-    replica_ = *std::move(replica);
+    node_ = RawNode::Open(replica_options, &storage_).value();
+    replica_ = node_->replica();
     options.on_fatal_error = [this](const absl::Status&) { fatal_.Notify(); };
-    driver_ = std::make_unique<Driver>(options, replica_.get(), &storage_, &outbox_);
+    driver_ = std::make_unique<Driver>(options, node_.get(), &storage_, &outbox_);
     ASSERT_TRUE(driver_->Start().ok());
     Waiter first;  // The incarnation is decided once a write has succeeded.
     driver_->Propose(Put("first"), 1, &first);
@@ -212,7 +212,8 @@ class DriverTest : public ::testing::Test {
   GatedStorage storage_;
   QuietOutbox outbox_;
   absl::Notification fatal_;
-  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<RawNode> node_;
+  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
 };
 
@@ -557,11 +558,10 @@ TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
   options.boot_id = 1;
   options.peer_addresses = {"unreachable"};
   options.incarnation_wait_ms = 3600000;  // The incarnation is never decided here.
-  absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(options, &storage_);
-  ASSERT_TRUE(replica.ok());
-  driver_ = std::make_unique<Driver>(DriverOptions(), replica->get(), &storage_, &outbox_);
+  node_ = RawNode::Open(options, &storage_).value();
+  driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
   ASSERT_TRUE(driver_->Start().ok());
-  StampingWaiter waiter((*replica)->clock());
+  StampingWaiter waiter(node_->replica()->clock());
   driver_->Propose(Put("k"), 1, &waiter);
   driver_->Stop();
   EXPECT_EQ(ErrorReason(waiter.Await().status()), "SHUTTING_DOWN");

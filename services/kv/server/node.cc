@@ -375,18 +375,14 @@ absl::Status Node::OpenStorage() {
 
 absl::Status Node::OpenReplica() {
   boot_id_ = RandomNumber();
-  absl::StatusOr<std::unique_ptr<Replica>> replica =
-      Replica::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get());
-  if (!replica.ok()) return replica.status();
-  replica_ = *std::move(replica);
-  if (absl::Status status = CheckPeersOfStore(settings_, *replica_); !status.ok()) return status;
-  if (!settings_.failover) return absl::OkStatus();
-  absl::StatusOr<std::unique_ptr<Failover>> failover =
-      Failover::Open(*settings_.failover, replica_.get(), *storage_,
-                     settings_.witness ? NodeUrl(settings_, *settings_.witness) : "");
-  if (!failover.ok()) return failover.status();
-  failover_ = *std::move(failover);
-  return absl::OkStatus();
+  absl::StatusOr<std::unique_ptr<RawNode>> raw_node =
+      RawNode::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get(), settings_.failover,
+                    settings_.witness ? NodeUrl(settings_, *settings_.witness) : "");
+  if (!raw_node.ok()) return raw_node.status();
+  raw_node_ = *std::move(raw_node);
+  replica_ = raw_node_->replica();
+  failover_ = raw_node_->failover();
+  return CheckPeersOfStore(settings_, *replica_);
 }
 
 absl::Status Node::Open() {
@@ -398,7 +394,6 @@ absl::Status Node::Open() {
       settings_.durability == Durability::kSync ? v1::DURABILITY_SYNC : v1::DURABILITY_INTERVAL;
   facts_.started_ms = MonotonicMs();
   DriverOptions driver_options = MakeDriverOptions(settings_);
-  driver_options.failover = failover_.get();
   driver_options.on_fatal_error = [this](const absl::Status& why) {
     is_running_ = false;
     if (environment_.on_fatal_error) environment_.on_fatal_error(why);
@@ -424,12 +419,12 @@ absl::Status Node::Open() {
   };
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {
-    faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replica_.get(), outbox, [this](TracePoint mark) {
+    faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replica_, outbox, [this](TracePoint mark) {
       traces_->Publish({{std::move(mark)}, 0});
     });
     outbox = faults_.get();
   }
-  driver_ = std::make_unique<Driver>(driver_options, replica_.get(), storage_.get(), outbox);
+  driver_ = std::make_unique<Driver>(driver_options, raw_node_.get(), storage_.get(), outbox);
   activity_.emplace(driver_->requests(), [](LogLevel level, const std::string& text) { Log(level, text); });
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
@@ -450,7 +445,7 @@ absl::Status Node::Serve() {
       limits, bulk_limits, node_context_.get(), driver_->data().store(),
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
-  heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), replica_.get(), faults_.get());
+  heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), replica_, faults_.get());
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
@@ -809,7 +804,7 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
     response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
   }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
-  if (settings_.redis) FillRedis(*replica_, failover_.get(), response->mutable_redis());
+  if (settings_.redis) FillRedis(*replica_, failover_, response->mutable_redis());
   JudgeHealth(response);
 }
 

@@ -15,6 +15,7 @@
 #include "absl/status/statusor.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/failover/failover.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/owed_writes.h"
@@ -156,8 +157,9 @@ class Node : private Outbox {
   uint64_t boot_id_ = 0;
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
-  std::unique_ptr<Replica> replica_;
-  std::unique_ptr<Failover> failover_;    // Null unless Settings::failover is set.
+  std::unique_ptr<RawNode> raw_node_;
+  Replica* replica_ = nullptr;            // These two are parts of raw_node_.
+  Failover* failover_ = nullptr;          // Null unless Settings::failover is set.
   std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;

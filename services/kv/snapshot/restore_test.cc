@@ -116,7 +116,8 @@ TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
   EXPECT_GE(state.clock_limit, 40u);
   EXPECT_LT(state.clock_limit, source.state().clock_limit);
   (*replica)->Begin(0, 0);
-  ASSERT_TRUE((*replica)->CommitAndFlush((*replica)->TakeOutput(), &storage).ok());
+  Output first = (*replica)->TakeOutput();
+  ASSERT_TRUE((*replica)->Commit(&first.batch, &storage).ok());
   (*replica)->Begin(10, 0);
   EXPECT_EQ((*replica)->me().incarnation_number(), 2u);
 }

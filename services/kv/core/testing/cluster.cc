@@ -66,10 +66,12 @@ absl::Status Cluster::Start(NodeIndex index) {
   options.held_replies_max = tuning_.held_replies_max;
   options.tombstone_retention_ms = tuning_.tombstone_retention_ms;
   options.tombstones_max = tuning_.tombstones_max;
-  auto replica = Replica::Open(std::move(options), node.disk.get());
-  if (!replica.ok()) return replica.status();
-  node.replica = *std::move(replica);
+  auto raw = RawNode::Open(std::move(options), node.disk.get());
+  if (!raw.ok()) return raw.status();
+  node.raw = *std::move(raw);
+  node.replica = node.raw->replica();
   Advance(node.replica->StartDelayMs(WallMs(index) * 1000));
+  node.raw->Start({.now_us = [this] { return now_ms_ * 1000; }});
   Run(index, [](Replica*) {});  // The first group reserves counters.
   // If the other nodes have not noticed the end of the previous process yet, they do so now.
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
@@ -78,7 +80,8 @@ absl::Status Cluster::Start(NodeIndex index) {
 }
 
 void Cluster::Crash(NodeIndex index, Notice notice) {
-  nodes_[index].replica.reset();
+  nodes_[index].replica = nullptr;
+  nodes_[index].raw.reset();
   if (notice == Notice::kLater) return;
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
 }
@@ -86,9 +89,8 @@ void Cluster::Crash(NodeIndex index, Notice notice) {
 void Cluster::Stop(NodeIndex index) {
   Node& node = nodes_[index];
   if (node.replica == nullptr) return;
-  node.replica->ReleaseClock();
-  const Output output = node.replica->TakeOutput();
-  LAMPPOST_CHECK(node.disk->Commit(output.batch, Durability::kSync).ok(), "a commit failed");
+  const Output output = *node.raw->StageLast();
+  LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
   observer_->OnCommitted(index, output, CrashPoint::kNone);
   Crash(index, Notice::kAtOnce);
 }
@@ -119,11 +121,11 @@ void Cluster::Tamper(NodeIndex index, const WriteBatch& batch) {
 void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
   Node& node = nodes_[index];
   if (node.replica == nullptr) return;
-  node.replica->Begin(now_ms_, WallMs(index) * 1000);
-  inputs(node.replica.get());
-  const Output output = node.replica->TakeOutput();
+  node.raw->Begin(WallMs(index) * 1000);
+  node.raw->Apply(inputs);
+  const Output output = *node.raw->Stage();
   if (crash == CrashPoint::kBeforeCommit) return Crash(index, Notice::kLater);
-  LAMPPOST_CHECK(node.replica->CommitAndFlush(output, node.disk.get()).ok(), "a commit failed");
+  LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
   observer_->OnCommitted(index, output, crash);
   if (crash == CrashPoint::kBeforeSend) return Crash(index, Notice::kLater);
   SendAll(index, output);

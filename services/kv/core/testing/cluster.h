@@ -20,6 +20,7 @@
 #include <variant>
 #include <vector>
 
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/link_faults.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/storage/testing/memory_storage.h"
@@ -188,7 +189,8 @@ class Cluster {
   struct Node {
     NodeSpec spec;
     std::unique_ptr<MemoryStorage> disk;
-    std::unique_ptr<Replica> replica;  // Null: down. Destroyed before the disk.
+    std::unique_ptr<RawNode> raw;  // Null: down. Destroyed before the disk.
+    Replica* replica = nullptr;    // Its part.
     ClockKind clock = ClockKind::kLogical;
     int64_t wall_offset_ms = 0;
   };

@@ -163,7 +163,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
-  if (writes_) rank_ = TimeShare::RankAfter(std::chrono::nanoseconds(duration_ns_));
+  if (writes_) rank_ = TimeShare::RankAfter(duration_ns_ / 1000, MonotonicUs());
   executor_->finished_bytes(runner()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
 }

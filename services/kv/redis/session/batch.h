@@ -122,7 +122,7 @@ class Batch {
   std::atomic<bool> is_cancelled_{false};
   std::atomic<bool> ends_long_reads_{false};
   RequestMeter::Clock::time_point started_;
-  TimeShare::Rank rank_;  // At the driver, for a user who may not write.
+  TimeShare::Rank rank_ = 0;  // At the driver, for a user who may not write.
   std::function<void(Outcome)> on_done_;
 
   // While the batch is running, these belong to the other thread.

@@ -25,9 +25,9 @@ class BlockedClients::Attempt final : public WriteWaiter {
 
   absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction) {
     const bool was_over = command_->is_over_;
-    const TimeShare::Clock::time_point began = TimeShare::Clock::now();
+    const uint64_t began_us = MonotonicUs();
     absl::StatusOr<std::vector<Operation>> operations = clients_.Run(command_, transaction);
-    command_->rank_ = TimeShare::RankAfter(TimeShare::Clock::now() - began);
+    command_->rank_ = TimeShare::RankAfter(MonotonicUs() - began_us, MonotonicUs());
     ends_command_ = !was_over && command_->is_over_;
     if (std::exchange(is_retry_, false)) clients_.is_retrying_ = false;
     return operations;

@@ -65,7 +65,7 @@ class BlockedCommand {
   Job job_;
   uint64_t arrival_ = 0;  // 0: it has not waited.
   std::vector<LineName> lines_;
-  TimeShare::Rank rank_;
+  TimeShare::Rank rank_ = 0;
   bool is_over_ = false;
   bool has_found_nothing_ = false;
   std::string reply_;

@@ -12,7 +12,8 @@
 #include <map>
 #include <utility>
 
-#include "services/kv/driver/time_share.h"
+#include "services/common/host.h"
+#include "services/kv/core/node/time_share.h"
 #include "services/kv/redis/session/options.h"
 
 namespace lamppost::kv::redis {
@@ -22,11 +23,11 @@ class ReaderLine {
   explicit ReaderLine(Poster post) : post_(std::move(post)) {}
 
   // Whether a session may run commands now.
-  bool IsOpen() const { return share_.WaitMs() == 0; }
+  bool IsOpen() const { return share_.WaitMs(MonotonicUs()) == 0; }
   // Calls `wake` once the line may be open. A session is in the line at most once.
   void Join(TimeShare::Rank rank, uint64_t session, std::function<void()> wake);
   // Counts a slice that ends now, and returns the new rank of its session.
-  TimeShare::Rank Spend(TimeShare::Clock::time_point began);
+  TimeShare::Rank Spend(uint64_t began_us);
 
  private:
   const Poster post_;

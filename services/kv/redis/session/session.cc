@@ -102,9 +102,9 @@ size_t Session::RunInTurn() {
     line.Join(rank_, id_, [this, owner = transport_->KeepAlive()] { Wake(); });
     return 0;
   }
-  const TimeShare::Clock::time_point began = TimeShare::Clock::now();
+  const uint64_t began_us = MonotonicUs();
   const size_t commands = RunCommands();
-  rank_ = line.Spend(began);
+  rank_ = line.Spend(began_us);
   return commands;
 }
 

@@ -170,7 +170,7 @@ class Session {
   State state_;
   Phase phase_ = Phase::kOpen;
   bool is_refused_ = false;
-  TimeShare::Rank rank_;       // In the ReaderLine.
+  TimeShare::Rank rank_ = 0;   // In the ReaderLine.
   std::string last_error_;     // In kFailing, until the earlier replies are in the output.
   bool is_throttled_ = false;  // By Backpressure. The session neither reads nor starts commands.
 

@@ -57,8 +57,8 @@ bool SkipValue(absl::string_view* bytes) {
 }
 
 TestNode::TestNode(Settings settings, Storage* storage)
-    : replica_(Replica::Open(settings.replica, storage).value()),
-      driver_(DriverOptionsOf(settings, &hub_), replica_.get(), storage, this),
+    : node_(RawNode::Open(settings.replica, storage).value()),
+      driver_(DriverOptionsOf(settings, &hub_), node_.get(), storage, this),
       hub_(PortOptionsOf(settings, &driver_, storage),
            [this](uint64_t /*delay_ms*/, std::function<void()> work) { Post(std::move(work)); }) {
   LAMPPOST_CHECK(driver_.Start().ok(), "the first commit succeeds");
@@ -77,7 +77,7 @@ void TestNode::Link(TestNode* a, TestNode* b) {
 }
 
 void TestNode::Send(PeerIndex peer, SyncMessage message) {
-  message.reached_at = replica_->options().peer_addresses[peer];
+  message.reached_at = node_->replica()->options().peer_addresses[peer];
   peer_->Post([message = std::move(message)](Replica* replica) {
     Follow(replica, message.clock);
     replica->Receive(/*link=*/1, message);

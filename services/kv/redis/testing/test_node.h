@@ -14,7 +14,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 #include "services/kv/redis/session/hub.h"
@@ -66,7 +66,7 @@ class TestNode : private Outbox {
   std::vector<std::function<void()>> work_ ABSL_GUARDED_BY(mutex_);
   int sessions_ = 0;
   Driver* peer_ = nullptr;  // Driver's thread only.
-  const std::unique_ptr<Replica> replica_;
+  const std::unique_ptr<RawNode> node_;
   Driver driver_;
   Hub hub_;
 };

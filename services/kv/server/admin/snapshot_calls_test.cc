@@ -16,6 +16,7 @@
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/admin/admin_service.h"
 #include "services/kv/server/admin/member_admin.h"
 #include "services/kv/server/testing/driver_parts.h"
@@ -113,10 +114,9 @@ class SnapshotCallTest : public ::testing::Test {
     replica_options.cluster = "test";
     replica_options.boot_id = 1;
     replica_options.log_bytes_max = 0;  // KeepsOldValues counts all values in the store.
-    absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(replica_options, &storage_);
-    ASSERT_TRUE(replica.ok());
-    replica_ = *std::move(replica);
-    driver_ = std::make_unique<Driver>(DriverOptions(), replica_.get(), &storage_, &outbox_);
+    node_ = RawNode::Open(replica_options, &storage_).value();
+    replica_ = node_->replica();
+    driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
     node_context_ = std::make_unique<NodeContext>("A", replica_->clock(), driver_.get());
     options.cluster = "test";
     options.estimate_bytes = [] { return kKeys * kValueBytes; };
@@ -185,7 +185,8 @@ class SnapshotCallTest : public ::testing::Test {
   FlushCountingStorage storage_;
   NoPeers outbox_;
   size_t values_without_snapshot_ = 0;
-  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<RawNode> node_;
+  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<SnapshotCalls> calls_;

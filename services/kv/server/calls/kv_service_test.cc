@@ -16,6 +16,7 @@
 #include "absl/synchronization/notification.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/server/testing/driver_parts.h"
@@ -373,10 +374,9 @@ class QueuedScansTest : public ::testing::Test {
     options.node_id = "A";
     options.cluster = "test";
     options.boot_id = 1;
-    absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(options, &driver_storage_);
-    ASSERT_TRUE(replica.ok());
-    replica_ = *std::move(replica);
-    driver_ = std::make_unique<Driver>(DriverOptions(), replica_.get(), &driver_storage_, &outbox_);
+    node_ = RawNode::Open(options, &driver_storage_).value();
+    replica_ = node_->replica();
+    driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &driver_storage_, &outbox_);
     node_context_ = std::make_unique<NodeContext>("A", replica_->clock(), driver_.get());
     service_ =
         std::make_unique<KvServiceImpl>(Limits(), BulkLimits(), node_context_.get(), &storage_, nullptr);
@@ -413,7 +413,8 @@ class QueuedScansTest : public ::testing::Test {
   InterruptedStorage storage_;
   MemoryStorage driver_storage_;  // The driver takes snapshots, too.
   testing::NoPeers outbox_;
-  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<RawNode> node_;
+  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> service_;

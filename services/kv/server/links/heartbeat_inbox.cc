@@ -17,7 +17,7 @@ absl::StatusOr<Heartbeat> HeartbeatInbox::Check(const grpc::CallbackServerContex
   const absl::StatusOr<std::string> certified = gate ? gate->AuthorizeNode(context) : std::string();
   if (!certified.ok()) return certified.status();
   node_context_->CountAnswer(context);
-  if (node_context_->driver()->options().failover == nullptr) {
+  if (!node_context_->driver()->has_failover()) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
                      "this node takes no heartbeats: it has no Redis port, or --redis-mode independent");
   }

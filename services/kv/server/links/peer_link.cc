@@ -269,7 +269,7 @@ PeerLink::PeerLink(PeerIndex peer, std::string address_text, const Address& addr
       credentials_(std::move(credentials)),
       node_context_(node_context),
       streams_(streams),
-      backoff_max_ms_(node_context->driver()->options().failover == nullptr ? kBackoffMaxMs : kBackoffMinMs),
+      backoff_max_ms_(node_context->driver()->has_failover() ? kBackoffMinMs : kBackoffMaxMs),
       resolver_(address),
       // Without the stream, new connections would only pile up at a peer that hangs.
       heartbeats_(

@@ -12,6 +12,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/server/links/frame_window.h"
 #include "services/storage/testing/memory_storage.h"
@@ -77,10 +78,11 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   options.cluster = "test";
   options.boot_id = 1;
   options.peer_addresses = {"http://" + target};
-  const std::unique_ptr<Replica> replica = Replica::Open(options, &storage).value();
+  const std::unique_ptr<RawNode> node = RawNode::Open(options, &storage).value();
+  Replica* const replica = node->replica();
   SingleLinkOutbox outbox;
   StreamCount streams;
-  Driver driver({}, replica.get(), &storage, &outbox);
+  Driver driver({}, node.get(), &storage, &outbox);
   NodeContext node_context("A", replica->clock(), &driver);
   outbox.link =
       std::make_unique<PeerLink>(0, "http://peer", *ParseAddress(target), nullptr, &node_context, &streams);

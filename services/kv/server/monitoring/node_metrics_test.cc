@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/monitoring/lag_watch.h"
 #include "services/kv/server/testing/driver_parts.h"
 #include "services/server/testing/families_text.h"
@@ -150,10 +151,9 @@ class NodeMetricsTest : public ::testing::Test {
     options.node_id = "A";
     options.cluster = "test";
     options.boot_id = 1;
-    auto replica = Replica::Open(options, &storage_);
-    ASSERT_TRUE(replica.ok()) << replica.status();
-    replica_ = *std::move(replica);
-    driver_ = std::make_unique<Driver>(DriverOptions(), replica_.get(), &storage_, &outbox_);
+    node_ = RawNode::Open(options, &storage_).value();
+    replica_ = node_->replica();
+    driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
     NodeMetricsParts parts;
     parts.driver = driver_.get();
     parts.lag = &lag_;
@@ -181,7 +181,8 @@ class NodeMetricsTest : public ::testing::Test {
   MemoryStorage storage_;
   NoPeers outbox_;
   LagWatch lag_;
-  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<RawNode> node_;
+  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeMetrics> metrics_;
 };

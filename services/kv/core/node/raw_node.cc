@@ -1,0 +1,274 @@
+#include "services/kv/core/node/raw_node.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::kv {
+namespace {
+
+// After this time, a group takes no further Redis write, so that slow ones do not delay all replies.
+constexpr uint64_t kGroupMs = 100;
+constexpr uint64_t kLongWriteWaitMs = 1000;
+constexpr uint64_t kShortFlushMs = 5;
+constexpr size_t kBusyWrites = 8;
+
+absl::Status DiskFull(const RawNode::FreeSpace& space) {
+  return MakeRetryableError(
+      absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
+      absl::StrCat("the disk is full: ", space.free_bytes >> 20, " MiB are free, but the node needs ",
+                   space.reserve_bytes >> 20, " MiB in reserve and ", (space.free_bytes - space.spare_bytes) >> 20,
+                   " MiB to compact; delete keys, or enlarge the volume"),
+      1000);
+}
+
+}  // namespace
+
+RawNode::RawNode(std::unique_ptr<Replica> replica, Storage* storage)
+    : replica_(std::move(replica)), storage_(storage), pipeline_(replica_.get(), storage) {}
+
+absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, Storage* storage,
+                                                       const std::optional<FailoverOptions>& failover,
+                                                       std::string witness_url) {
+  absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(std::move(options), storage);
+  if (!replica.ok()) return replica.status();
+  std::unique_ptr<RawNode> node(new RawNode(*std::move(replica), storage));
+  if (!failover) return node;
+  absl::StatusOr<std::unique_ptr<Failover>> opened =
+      Failover::Open(*failover, node->replica(), *storage, std::move(witness_url));
+  if (!opened.ok()) return opened.status();
+  node->failover_ = *std::move(opened);
+  return node;
+}
+
+void RawNode::Start(Host host) {
+  host_ = std::move(host);
+  judge_.emplace(replica_.get(), NowMs());
+}
+
+// Inputs.
+
+void RawNode::Begin(uint64_t unix_us) {
+  LAMPPOST_CHECK(!is_in_group_, "the previous group has ended");
+  is_in_group_ = true;
+  ++groups_;
+  began_ms_ = NowMs();
+  replica_->Begin(began_ms_, unix_us);
+  full_at_bytes_ = replica_->written_bytes() + host_.group_bytes_max;
+  AnnounceKeyChanges();
+}
+
+void RawNode::Apply(absl::FunctionRef<void(Replica*)> input) {
+  input(replica_.get());
+  AnnounceKeyChanges();
+  RunReadOnly();
+}
+
+// | the write        | waits while                                                                     |
+// | of a gRPC client | the replica is congested, or an earlier such write waits                        |
+// | of Redis         | MustDefer, or any write waits                                                   |
+// | long, of Redis   | the group has other Redis writes; for up to a second, while any are unconfirmed |
+// | read-only        | its kind has used up its share of the time                                      |
+void RawNode::Propose(Write write) {
+  const bool is_undoable = write.proposal.is_undoable;
+  if (write.read_only_rank) {
+    ProposeFirst(std::move(write));
+  } else if (is_undoable ? waiting_.empty() && !write.is_long && !MustDefer()
+                         : backlog_.writes == 0 && !replica_->IsCongested()) {
+    Run(std::move(write));
+  } else {
+    backlog_.writes += is_undoable ? 0 : 1;
+    backlog_.bytes += is_undoable ? 0 : write.bytes;
+    waiting_.push_back(std::move(write));
+  }
+  RunReadOnly();
+}
+
+void RawNode::ProposeFirst(Write write) {
+  if (!write.read_only_rank) return waiting_.push_front(std::move(write));
+  const TimeShare::Rank rank = *write.read_only_rank;
+  read_only_.emplace(rank, std::move(write));
+}
+
+bool RawNode::MustDefer() const {
+  return replica_->IsCongested() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
+}
+
+// Writes over gRPC and those of the peer may keep some commit unconfirmed all the time, hence the limit.
+bool RawNode::MayRunFirstWaiting() const {
+  if (waiting_.empty() || MustDefer()) return false;
+  if (!waiting_.front().is_long) return true;
+  return undoable_writes_ == 0 && (!HasUnconfirmed() || NowMs() >= long_write_due_ms_.value_or(UINT64_MAX));
+}
+
+void RawNode::RunWaitingWrites() {
+  while (!IsGroupFull() && MayRunFirstWaiting()) {
+    Write write = std::move(waiting_.front());
+    waiting_.pop_front();
+    if (write.is_long) long_write_due_ms_.reset();
+    if (!write.proposal.is_undoable) {
+      --backlog_.writes;
+      backlog_.bytes -= write.bytes;
+    }
+    Run(std::move(write));
+    RunReadOnly();
+  }
+  RunReadOnly();
+  if (!waiting_.empty() && waiting_.front().is_long && !long_write_due_ms_)
+    long_write_due_ms_ = NowMs() + kLongWriteWaitMs;
+}
+
+void RawNode::Run(Write write) {
+  if (write.proposal.is_undoable) ++undoable_writes_;
+  replica_->Propose(std::move(write.proposal));
+  AnnounceKeyChanges();
+}
+
+// Runs after each write, so that a blocked reader sees an entry that the next write removes.
+void RawNode::RunReadOnly() {
+  while (!read_only_.empty()) {
+    const uint64_t began_us = host_.now_us();
+    if (read_only_share_.WaitMs(began_us) > 0) return;
+    Run(std::move(read_only_.extract(read_only_.begin()).mapped()));
+    read_only_share_.Spend(began_us, host_.now_us());
+  }
+}
+
+void RawNode::AnnounceKeyChanges() {
+  if (!host_.on_key_changes) return;
+  KeyChanges* const changes = replica_->key_changes();
+  host_.on_key_changes(changes->From(std::exchange(announced_key_changes_, changes->Seal())));
+}
+
+// The commit.
+
+Output* RawNode::Stage() {
+  undoable_writes_ = 0;
+  has_decided_ = failover_ != nullptr && groups_ > 1 && !HasDiskStalled();
+  if (has_decided_) {
+    is_deciding_ = true;
+    failover_->Step(NowMs(), judge_->service_level());
+    is_deciding_ = false;
+  }
+  output_ = replica_->TakeOutput();
+  if (has_decided_) failover_->WriteTo(&output_);
+  JudgeState();
+  return &output_;
+}
+
+// No counter may be issued after ReleaseClock, so the messages of this group are discarded.
+Output* RawNode::StageLast() {
+  LAMPPOST_CHECK(!is_in_group_, "the previous group has ended");
+  is_in_group_ = true;
+  has_decided_ = false;
+  replica_->ReleaseClock();
+  output_ = replica_->TakeOutput();
+  output_.messages.clear();
+  output_.answers.clear();
+  return &output_;
+}
+
+void RawNode::JudgeState() {
+  state_ = judge_->Update(NowMs(), output_.answers);
+  if (state_ == NodeState::kServing && failover_ != nullptr && !failover_->status().is_ready)
+    state_ = NodeState::kJoining;
+  for (OutgoingAnswer& outgoing : output_.answers) outgoing.answer.service_level = judge_->service_level();
+}
+
+UnconfirmedKeys::Commit RawNode::StagedCommit() const {
+  return {WrittenKeys(output_.key_changes), pipeline_.awaited_by_next_writes(),
+          failover_ == nullptr ? 0 : failover_->position()};
+}
+
+absl::Status RawNode::Commit(const std::function<void()>& on_written) {
+  return pipeline_.Commit(&output_, on_written);
+}
+
+void RawNode::EndFlush(uint64_t commit) {
+  const uint64_t before = pipeline_.flushed();
+  pipeline_.EndFlush(commit, NowMs());
+  has_flushed_ |= pipeline_.flushed() > before;
+}
+
+// A heartbeat or a call to the witness shows the stored state of the fail-over, so both wait for its flush.
+RawNode::Ready RawNode::TakeReady() {
+  Ready ready;
+  ready.sendable = pipeline_.TakeSendable();
+  ready.flush = pipeline_.BeginFlush(NowMs());
+  if (!is_in_group_ || pipeline_.IsBlocked()) return ready;
+  is_in_group_ = has_flushed_ = false;
+  ready.output = std::exchange(output_, Output());
+  ready.announced_key_changes = std::exchange(announced_key_changes_, 0);
+  if (!has_decided_) return ready;
+  ready.heartbeat = failover_->TakeHeartbeat();
+  ready.witness_call = failover_->TakeWitnessCall();
+  return ready;
+}
+
+absl::Status RawNode::CommitAndFlush() {
+  output_.urgency = Urgency::kMustBeStable;
+  absl::Status status = Commit();
+  while (status.ok() && is_in_group_) {
+    const std::optional<uint64_t> commit = TakeReady().flush;
+    if (commit) status = storage_->Flush();
+    if (commit && status.ok()) EndFlush(*commit);
+  }
+  return status;
+}
+
+// Long steps.
+
+// A step without progress gets as long as a flush. It may be one, because RocksDB syncs when it begins a new log.
+std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
+  const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
+  if (is_stuck || HasDiskStalled()) return std::nullopt;
+  // A large undo sends no heartbeats, but is no hang.
+  if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();
+  feed();
+  return failover_->KeepAlive(NowMs());
+}
+
+const char* RawNode::WhyAbortCommand() const {
+  return failover_ == nullptr ? nullptr : failover_->WhyStepIsDue(NowMs());
+}
+
+// Between groups.
+
+// | less than                          | the node stores only                              |
+// | the reserve is spare               | deletions, and the writes of its peers            |
+// | a quarter of the reserve is spare  | deletions                                         |
+// | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
+void RawNode::ReportFreeSpace(const FreeSpace& space) {
+  const std::optional<absl::Status> refusal = replica_->WriteRefusal();
+  if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
+  replica_->SetFreeDiskBytes(space.free_bytes);
+  const bool was_full = std::exchange(is_disk_full_, space.spare_bytes < space.reserve_bytes);
+  if (was_full && !is_disk_full_) replica_->RefuseWrites(std::nullopt);
+  if (!is_disk_full_) return;
+  Exempt exempt = Exempt::kDeletionsAndPeers;
+  if (space.spare_bytes < space.reserve_bytes / 4) exempt = Exempt::kDeletions;
+  if (space.free_bytes < space.reserve_bytes / 32) exempt = Exempt::kNothing;
+  replica_->RefuseWrites(DiskFull(space), exempt);
+}
+
+bool RawNode::MaySkipGroup() {
+  return std::exchange(has_flushed_, false) && NowMs() < began_ms_ + kShortFlushMs &&
+         replica_->held_replies().empty();
+}
+
+uint64_t RawNode::NextTimeoutMs() const {
+  if (MayRunFirstWaiting()) return 0;
+  const uint64_t failover_ms = failover_ == nullptr || HasDiskStalled() ? UINT64_MAX : failover_->NextTimeoutMs();
+  const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs(host_.now_us());
+  return std::min({replica_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
+}
+
+bool RawNode::ShouldGatherWrites(size_t unanswered) const {
+  return pipeline_.IsSaturated() || (unanswered >= kBusyWrites && pipeline_.awaited() > pipeline_.flushed());
+}
+
+}  // namespace lamppost::kv
