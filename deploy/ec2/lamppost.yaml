@@ -85,7 +85,7 @@ Parameters:
     AllowedPattern: (subnet-[0-9a-f]+)?
   SubnetC:
     Type: String
-    Description: The subnet of node C, or empty for two nodes
+    Description: The subnet of node C, or empty for two nodes, which a Redis password requires
     Default: ""
     AllowedPattern: (subnet-[0-9a-f]+)?
   ClientCidr:
@@ -142,11 +142,14 @@ Rules:
           - !Not [!Equals [!Ref SubnetA, ""]]
           - !Not [!Equals [!Ref SubnetB, ""]]
         AssertDescription: Production runs in your VPC. Set VpcId, SubnetA and SubnetB, or set Mode to labs.
+  RedisPort:
+    RuleCondition: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
+    Assertions:
+      - Assert: !Equals [!Ref SubnetC, ""]
+        AssertDescription: The Redis fail-over serves two nodes. Leave SubnetC empty, and consider WitnessUrl.
   Witness:
     RuleCondition: !Not [!Equals [!Ref WitnessUrl, ""]]
     Assertions:
-      - Assert: !Equals [!Ref SubnetC, ""]
-        AssertDescription: A witness needs exactly two nodes. Leave SubnetC empty.
       - Assert: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
         AssertDescription: A witness protects only Redis clients. Set RedisPasswordSha256.
 
@@ -249,7 +252,7 @@ Mappings:
           fi
           [ -z "${WITNESS_URL:-}" ] || settings+=("REDIS_WITNESS=$WITNESS_URL")
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
-          # With a Redis port, this waits up to 30 seconds for the other nodes; with a witness, without a limit.
+          # With a Redis port, this waits up to 30 seconds for the other node; with a witness, without a limit.
           systemctl enable --now "lamppost-kv@$NODE_ID"
         }
 

@@ -13,7 +13,7 @@ image:
   tag: ""          # Empty: the chart's appVersion.
   pullSecrets: []  # The names of Secrets for a private registry.
 
-# The number of nodes. Each node stores all data.
+# The number of nodes. Each node stores all data. More than two need redis.mode=independent.
 replicas: 2
 
 # The volume of each node. Kubernetes does not allow changes after the installation.
@@ -27,7 +27,8 @@ resources:
   limits: {memory: 512Mi}
 
 redis:
-  # primary: the nodes act as one Redis. independent: each node runs the commands of its own clients (docs/failover.md).
+  # primary: one or two nodes act as one Redis. independent: each node runs its own clients' commands.
+  # See docs/failover.md.
   mode: primary
   # After this time without a heartbeat, a node counts as lost: from 1s to 30s. Raise it on a noisy network.
   # Then also set LAMPPOST_KV_DRAIN_MS in env to at least this time plus 3 s, and keep wait at least as long.

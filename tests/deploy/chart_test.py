@@ -210,6 +210,7 @@ class ManifestTest(NamespaceTest):
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
                                    ("a --set redis.mode=single", "mode"),
+                                   ("a --set replicas=3", "set replicas=2, or first switch to redis.mode=independent"),
                                    ("a --set witness.enabled=true,replicas=3", "replicas=2"),
                                    ("a --set witness.url=http://w:1,redis.mode=independent", "redis.mode=primary"),
                                    ("a --set witness.enabled=true,witness.url=http://w:1", "two witnesses"),
@@ -230,6 +231,7 @@ class ClusterTest(NamespaceTest):
         self.addCleanup(self.kubelet.close)
         self.addCleanup(dns.thaw)
         self.written = []
+        self.mode = "primary"
 
     def details(self):
         return "\n".join(["", *self.kubelet.errors, self.attempt("tail -n 25 *.log").stdout])
@@ -247,6 +249,12 @@ class ClusterTest(NamespaceTest):
 
     def use_tls(self):
         self.environment |= {"LAMPPOST_TLS_CA": "tls/ca.crt", "LAMPPOST_TOKEN_FILE": "tls/app.token"}
+
+    def change_mode(self, commands):
+        """Takes an upgrade of two nodes that sets redis.mode."""
+        self.sh(commands)
+        self.mode = re.search(r"redis.mode=(\w+)", commands)[1]
+        self.assert_converges(2)
 
     def load(self, count):
         """Writes keys to a cluster of two nodes."""
@@ -284,7 +292,7 @@ class ClusterTest(NamespaceTest):
         def agree():
             statuses = [self.status(ordinal) for ordinal in range(count)]
             return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == "0"
-                       and set(status["redis"]["in_sync"]) == names
+                       and set(status["redis"]["in_sync"]) == (names if self.mode == "primary" else set())
                        and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
                        for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
 
@@ -318,8 +326,9 @@ class ClusterTest(NamespaceTest):
         self.assertEqual(self.sh("redis-cli -h lamppost GET key-0"), "value\n")
         with urllib.request.urlopen(f"http://{self.pod(0).address}:9100/metrics", timeout=60) as metrics:
             self.assertIn(b"lamppost_kv_keys", metrics.read())
+        self.change_mode(documented("Add a node")[0])
         self.check_growing("kubectl scale statefulset lamppost --replicas=3\n"
-                           "kubectl rollout status statefulset lamppost --timeout=5m\n" + documented("Add a node")[0])
+                           "kubectl rollout status statefulset lamppost --timeout=5m\n" + documented("Add a node")[1])
         self.check_disruption_budget()
         self.check_empty_pods_wait_for_the_pod_with_data()
         self.check_removed_node_stays_removed()
@@ -349,11 +358,14 @@ class ClusterTest(NamespaceTest):
         self.assert_converges(2)
         self.assertNotEqual(self.pod(1).volumes["data"], before.volumes["data"])
 
-        self.check_growing(documented("Add a node")[0])
+        self.change_mode(documented("Add a node")[0])
+        self.check_growing(documented("Add a node")[1])
         self.check_restart_with_stale_names(3, lost=[0])
         self.sh(documented("Remove a node")[0])
         self.assert_converges(2)
-        self.check_growing(documented("Add a node")[0])
+        self.check_growing(documented("Add a node")[1])
+        self.sh(documented("Remove a node")[0])
+        self.change_mode(documented("Remove a node")[1])
         self.check_upgrade()
         self.check_function_servers()
 
@@ -423,10 +435,7 @@ class ClusterTest(NamespaceTest):
 
     def check_growing(self, commands):
         before = [self.pod(0), self.pod(1)]
-        count_changes_of_mode = "cat *lamppost-[01]*.log | grep -c independently"
-        changes_of_mode = self.attempt(count_changes_of_mode).stdout
         self.sh(commands)
-        self.assertEqual(self.attempt(count_changes_of_mode).stdout, changes_of_mode)
         self.assertTrue(self.pod(2).is_ready)
         self.assert_converges(3)
         self.assertEqual([self.pod(0), self.pod(1)], before, "existing pods have restarted")
@@ -461,12 +470,12 @@ class ClusterTest(NamespaceTest):
         self.assert_converges(2)
 
     def check_upgrade(self):
-        before = [self.pod(ordinal) for ordinal in range(3)]
+        before = [self.pod(ordinal) for ordinal in range(2)]
         self.environment["CHART"] = pack_chart("7.9.0-test")
         self.sh(documented("Upgrade")[0])
-        for ordinal in range(3):
+        for ordinal in range(2):
             self.assertIsNot(self.pod(ordinal), before[ordinal])
-        self.assert_converges(3)
+        self.assert_converges(2)
 
     def check_upgrade_waits_for_the_witness(self):
         """The new witness starts late, as after a slow download of its image."""
@@ -538,7 +547,7 @@ class ClusterTest(NamespaceTest):
         self.assertIn("delete pvc", deletion)
         # kubectl has scaled this StatefulSet before.
         self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))
-        self.sh(documented("Add a node")[0].replace("--wait", "", 1))
+        self.sh(documented("Add a node")[1].replace("--wait", "", 1))
         self.wait_for("the node to learn of its removal", lambda: self.status(2).get("state") == "NODE_STATE_REMOVED")
         self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
         self.assert_converges(2)

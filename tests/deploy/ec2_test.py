@@ -237,10 +237,12 @@ class TemplateTest(unittest.TestCase):
         self.assertRegex(" ".join(production_stack(Mode="labs", RedisPasswordSha256="0" * 64).broken_rules()),
                          "Leave VpcId.*Leave RedisPasswordSha256")
 
-    def test_witness_needs_two_nodes_with_a_redis_port(self):
+    def test_redis_port_needs_two_nodes_and_a_witness_needs_a_redis_port(self):
         self.assertEqual(production_stack(SubnetC="subnet-c").broken_rules(), [])
-        self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", WitnessUrl="https://w:8000").broken_rules()),
-                         "SubnetC.*RedisPasswordSha256")
+        self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", RedisPasswordSha256="0" * 64).broken_rules()),
+                         "two nodes. Leave SubnetC empty")
+        self.assertRegex(" ".join(production_stack(WitnessUrl="https://w:8000").broken_rules()),
+                         "Set RedisPasswordSha256")
 
     def test_only_the_nodes_of_production_may_read_the_secret(self):
         for section, expected in ("The labs", []), ("Production", ["NodeA", "NodeB", "NodeC"]):

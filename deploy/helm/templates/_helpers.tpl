@@ -232,6 +232,9 @@ lifecycle:
 
 {{/* The variables of both containers of a node, for lamppost-kv and for lamppost. */}}
 {{- define "lamppost.nodeEnv" -}}
+{{- if and (gt (int .Values.replicas) 2) (eq .Values.redis.mode "primary") }}
+{{- fail "the Redis fail-over serves one or two nodes: set replicas=2, or first switch to redis.mode=independent" }}
+{{- end -}}
 - name: LAMPPOST_KV_ID
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 {{- $name := include "lamppost.fullname" . }}
@@ -239,7 +242,7 @@ lifecycle:
 - {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" $name .Release.Namespace | trunc 64 | quote }}}
 - {name: LAMPPOST_KV_PORT, value: "8000"}
 - {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
-# The init container needs these, too: a member without a Redis port would make all nodes independent while it copies.
+# The init container needs these, too: a member without them would count as absent, and so could not get in sync.
 - {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
 - {name: LAMPPOST_KV_REDIS_MODE, value: {{ quote .Values.redis.mode }}}
 - {name: LAMPPOST_KV_REDIS_TIMEOUT, value: {{ quote .Values.redis.timeout }}}
