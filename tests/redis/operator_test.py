@@ -258,7 +258,8 @@ class ThirdNodeTest(ServerTest):
 
     def test_three_members_serve_again_as_two(self):
         a, b, c = self.start_three_in_the_mode_primary()
-        self.assertRegex(a.cli("health", exit_codes=[NOT_SERVED]), "(?s)more than the two members.*member remove")
+        self.assertIn("more than the two members", a.cli("health", exit_codes=[NOT_SERVED]))
+        self.assertIn("Keep two with 'lamppost member remove'", a.cli("status"))
         c.cli("put", "late", 1, "--replicas", 3)
         c.stop()
         a.cli("member", "remove", "C", "--yes")
