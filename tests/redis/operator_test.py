@@ -10,7 +10,7 @@ import time
 from tests.redis.network import Proxy, Wire
 from tests.redis.resp import encode, is_refusal
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, logs_after_failure, wait_until_in_sync
-from tests.support.nodes import (NOT_SERVED, PROGRAMS, TIMEOUT_S, UNSAFE, VERDICTS, Node, cluster, start, wait_for,
+from tests.support.nodes import (NOT_SERVED, PROGRAMS, TIMEOUT_S, UNSAFE, VERDICTS, Node, start, wait_for,
                                  wait_until_converged, wait_until_equal)
 
 API = "lamppost.kv.v1."
@@ -195,9 +195,14 @@ class ThirdNodeTest(ServerTest):
         self.assertRegex(node.log().splitlines()[-1], self.BOTH_CHOICES)
 
     def start_three_in_the_mode_primary(self):
-        """Each node has written its id while the nodes were independent."""
-        nodes = self.enterContext(cluster("ABC", *INDEPENDENT, kind=RedisNode))
+        """Each node has written its id while the nodes were independent. Only A has been a primary before."""
+        nodes = [self.enterContext(RedisNode(node_id)) for node_id in "ABC"]
         self.enterContext(logs_after_failure(*nodes))
+        start(nodes[0])
+        nodes[0].stop()
+        for node in nodes:
+            node.options += [*INDEPENDENT, "--peers", ",".join(peer.address for peer in nodes)]
+        start(*nodes)
         for node in nodes:
             self.assertEqual(node.call("SET", node.id, 1), "OK")
         wait_until_converged(nodes)

@@ -202,6 +202,14 @@ void Failover::Decide() {
     SettleUnconfirmed(*peer);
     RaiseFence(peer->state().fence, peer->state().claims);
   }
+  // Suppose that three members have stopped with different fences. They take no heartbeats, and so would
+  // never exchange their last writes, or the removal of a member. So they take the fences from the answers to
+  // Syncs.
+  if (detector_.HasTooManyMembers()) {
+    for (const Peer& peer : replica_->peers()) {
+      if (!peer.is_retired()) RaiseFence(peer.report().fence & UINT32_MAX, peer.report().fence >> 32);
+    }
+  }
   for (size_t before = std::variant_npos; std::exchange(before, role_.index()) != role_.index();) {
     UpdateInSync();
     std::visit([this](auto& role) { StepAs(&role); }, role_);
