@@ -125,7 +125,7 @@ class WitnessTest : public testing::ReplicaTest {
   }
 
   bool Replies() const {
-    return a_->route().kind == Route::Kind::kExecute && cluster_.now_ms() < a_->release().lease_ends_ms;
+    return a_->route().kind == Route::Kind::kExecute && cluster_.now_ms() < a_->clearance().lease_ends_ms;
   }
   std::string OnlyA() const {
     return absl::StrCat("A/", absl::Hex(a_->state().witness.store, absl::kZeroPad16));
