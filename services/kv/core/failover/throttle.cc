@@ -1,19 +1,21 @@
 #include "services/kv/core/failover/throttle.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace lamppost::kv {
 
-// Only a busy link shows what it can carry. A link that delivers nothing is broken, and waiting does not
-// help.
+// Only a busy link shows what it can carry. A message can take longer than a period, so each measurement ends
+// with a delivery. A link that has never delivered is broken, and waiting does not help.
 void Throttle::MeasureLink(uint64_t now_ms, const Traffic& traffic) {
-  if (!traffic.is_link_busy || traffic.delivered_bytes < delivered_bytes_) busy_since_ms_.reset();
-  if (busy_since_ms_) {
-    if (now_ms < *busy_since_ms_ + kPeriodMs) return;
-    allowed_bytes_per_ms_ = (traffic.delivered_bytes - delivered_bytes_) / (now_ms - *busy_since_ms_) / 2;
+  const uint64_t before = std::exchange(delivered_bytes_, traffic.delivered_bytes);
+  if (!traffic.is_link_busy || delivered_bytes_ < before) return measurement_.reset();
+  if (measurement_) {
+    const uint64_t elapsed_ms = now_ms - measurement_->began_ms;
+    if (elapsed_ms < kPeriodMs || delivered_bytes_ == before) return;
+    allowed_bytes_per_ms_ = (delivered_bytes_ - measurement_->delivered_bytes) / elapsed_ms / 2;
   }
-  if (traffic.is_link_busy) busy_since_ms_ = now_ms;
-  delivered_bytes_ = traffic.delivered_bytes;
+  measurement_ = {now_ms, delivered_bytes_};
 }
 
 bool Throttle::Update(uint64_t now_ms, const Traffic& traffic) {

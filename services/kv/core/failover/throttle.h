@@ -16,7 +16,7 @@ namespace lamppost::kv {
 
 class Throttle {
  public:
-  // The link is measured over this time, and no reply waits longer.
+  // The link is measured over at least this time, and no reply waits longer.
   static constexpr uint64_t kPeriodMs = 2000;
 
   struct Traffic {
@@ -29,12 +29,17 @@ class Throttle {
   bool Update(uint64_t now_ms, const Traffic& traffic);
 
  private:
+  struct Measurement {
+    uint64_t began_ms;
+    uint64_t delivered_bytes;  // At that time.
+  };
+
   void MeasureLink(uint64_t now_ms, const Traffic& traffic);
 
-  std::optional<uint64_t> busy_since_ms_;  // The beginning of the present measurement.
-  uint64_t delivered_bytes_ = 0;           // At that time.
-  uint64_t allowed_bytes_per_ms_ = 0;      // 0: there is no limit.
-  uint64_t paid_bytes_ = 0;                // Of written_bytes: the clients have waited for these.
+  std::optional<Measurement> measurement_;
+  uint64_t delivered_bytes_ = 0;
+  uint64_t allowed_bytes_per_ms_ = 0;  // 0: there is no limit.
+  uint64_t paid_bytes_ = 0;            // Of written_bytes: the clients have waited for these.
   uint64_t opens_ms_ = 0;
 };
 
