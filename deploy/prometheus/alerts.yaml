@@ -113,7 +113,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a damaged store, which may hold writes that no other node has"
+          summary: "{{ $labels.instance }} has a damaged store, whose writes may need lamppost rescue"
       - alert: LamppostBackupMissing
         expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600
         for: 1h

@@ -268,7 +268,7 @@ tests:
         alertname: LamppostStoreDamaged
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has a damaged store, which may hold writes that no other node has"}
+            exp_annotations: {summary: "a:1 has a damaged store, whose writes may need lamppost rescue"}
   - name: LamppostStoreDamaged stays quiet
     interval: 1m
     input_series:

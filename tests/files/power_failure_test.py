@@ -89,7 +89,6 @@ class UnflushedTailTest(ServerTest):
                  for node_id, disk in zip("AB", disks)]
         for node, peer in nodes, reversed(nodes):
             node.options += ["--peers", peer.address]
-        self.enterContext(logs_after_failure(*nodes))
         start(*nodes)
         primary = wait_until_in_sync(*nodes)
         primary.call("SET", "earlier", 1)
@@ -98,8 +97,9 @@ class UnflushedTailTest(ServerTest):
         fault(disks, nodes, lambda: client.send(b"SET unflushed 1\r\n"))
         for node, disk in zip(nodes, disks):
             disk.discard_unflushed(path for path in node.data.iterdir() if path.name != "LOG_END")
-        start(*nodes)
-        wait_until_in_sync(*nodes)
+        with logs_after_failure(*nodes):
+            start(*nodes)
+            wait_until_in_sync(*nodes)
         for node in nodes:
             self.assertNotIn("damaged", node.log())
         return primary

@@ -53,7 +53,8 @@ def damage_value(node, name, **selection):
 
 
 def wait_for_log(node, text):
-    wait_for(f"{node.id} to log: {text}", lambda: text in node.log())
+    with logs_after_failure(node):
+        wait_for(f"{node.id} to log: {text}", lambda: text in node.log())
 
 
 def is_closed(node):
@@ -74,7 +75,6 @@ def truncate_log(node, text):
 class DamageTest(ServerTest):
     def start_cluster(self, *options):
         nodes = self.enterContext(cluster("AB", *OPTIONS, *options, kind=RedisNode))
-        self.enterContext(logs_after_failure(*nodes))
         make_primary(nodes[0], nodes)
         self.write_old(nodes[0])
         return nodes
@@ -114,7 +114,7 @@ class DamageTest(ServerTest):
             while not has_healed.wait(0.02):
                 self.assert_later_writes(node)
 
-        with concurrent.futures.ThreadPoolExecutor() as pool:
+        with logs_after_failure(*nodes), concurrent.futures.ThreadPoolExecutor() as pool:
             readers = [pool.submit(read, node) for node in nodes]
             try:
                 yield
@@ -142,7 +142,8 @@ class DamageTest(ServerTest):
         wait_for_log(node, OWES_WRITES)
         doubtful = lines_of(self.run_named_commands(node) / "rescued.jsonl.doubtful")
         deletions = [line for line in doubtful if line.get("event") == "delete"]
-        peer.cli("write", "-", stdin="".join(json.dumps(line) + "\n" for line in deletions))
+        for line in deletions:
+            peer.cli("write", "-", stdin=json.dumps(line) + "\n")
         node.cut_power()
         node.data.rename(node.folder / "moved")
         node.start()
@@ -185,7 +186,10 @@ class WithoutWitnessTest(DamageTest):
         start(b)
         self.assertEqual(b.call("INCRBY", "orders", 10), 11)
         a.start()
-        self.assertEqual([(line["key"], line["value"]) for line in self.rescue(a, b)], [("orders", "2")])
+        doubtful = {line["key"]: line for line in self.rescue(a, b)}
+        self.assertEqual((doubtful.pop("orders")["value"], a.call("GET", "orders")), ("2", b"11"))
+        a.cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in doubtful.values()))
+        wait_until_converged([a, b])
         self.assertEqual(self.connect(a).pipeline("GET orders", "LRANGE jobs 0 -1", "GET deleted"),
                          [b"11", [b"b", b"c"], None])
 
@@ -224,7 +228,7 @@ class WithoutWitnessTest(DamageTest):
         self.assert_lost(a, "new", blocks=0)
 
     def test_a_bad_block_in_an_index_costs_nothing_and_does_not_end_the_node(self):
-        a, b = self.start_cluster()
+        a, b = self.start_cluster("--redis-wait", "forever")
         b.stop()
         a.call("HSET", "zone", *(word for name in names("field") for word in (name, value_of(name)[500:520])))
         a.call("SADD", "fill", *names("member"))  # Its index keeps the bad block apart from the last elements.
@@ -236,8 +240,9 @@ class WithoutWitnessTest(DamageTest):
         with contextlib.suppress(ConnectionError):
             is_acknowledged = a.call("DEL", "zone") == 1
         wait_for_log(a, "a commit failed")  # The sweep has reached the block.
-        with self.healing(a, b):
-            b.start()
+        b.start()
+        self.assertEqual(self.rescue(a, b), [])
+        self.assertTrue(self.assert_later_writes(a))
         self.assertIn(len(a.call("HKEYS", "zone")), [0] if is_acknowledged else [0, KEYS])
 
     def test_all_readable_keys_are_rescued_if_the_peer_has_an_empty_disk(self):
@@ -304,8 +309,10 @@ class WithoutWitnessTest(DamageTest):
         (b.data / "CURRENT").unlink()
         a.start()
         b.start()
-        wait_for_log(b, "it lacks writes of the damaged store")
-        self.assertIn("jobs", [line["key"] for line in self.rescue(b, a)] + [key.decode() for key in a.call("KEYS", "j*")])
+        doubtful = self.rescue(b, a)
+        a.cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in doubtful))
+        wait_until_converged([a, b])
+        self.assertTrue(self.assert_later_writes(a))
 
     def test_a_node_of_another_cluster_with_the_same_names_does_not_vouch(self):
         (a, _), (_, stranger) = (self.enterContext(cluster("AB", *INDEPENDENT, kind=RedisNode)) for _ in range(2))

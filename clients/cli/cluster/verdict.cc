@@ -367,7 +367,7 @@ class FindingSearch {
       Add({std::move(text), std::move(advice), /*is_danger=*/false});
     };
     if (!status.set_aside().empty()) {
-      warn(id + " has set a damaged store aside, which may hold writes that no member has",
+      warn(id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
            "Check its disk, and run 'lamppost rescue'; see 'Damage' in docs/operations.md.");
     }
     if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {

@@ -58,7 +58,7 @@ TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
   EXPECT_EQ(
       Sentence({Answer('A', "B"), Answer('B', "A", "set_aside: 'damaged-1'")}),
       "Served and safe: A and B serve and are in sync; however, B has set a damaged store aside, which may "
-      "hold writes that no member has.");
+      "hold writes that only 'lamppost rescue' finds.");
 }
 
 TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {

@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <future>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
@@ -141,7 +142,7 @@ class Supervisor {
   template <typename Work>
   auto RunCancellably(Work work, absl::FunctionRef<void()> cancel);
   // Returns whether a peer vouches. Otherwise logs why not.
-  bool AskPeers(const OwedWrites& owed);
+  bool AskPeers(const OwedWrites& owed, Closing closing = Closing::kForNow);
   absl::Status CallVouch(const Address& peer, const OwedWrites& owed);
   std::vector<Address> Peers() const { return ReadPeerFile(settings_.data_directory, settings_.peers); }
   std::string RescueAllCommand() const {
@@ -157,6 +158,8 @@ class Supervisor {
   std::atomic<bool> has_commit_met_damage_{false};  // Of node_, which has stopped.
   uint64_t next_damage_log_ms_ = 0;
   std::string logged_commands_;
+  // In the latest round, this peer was ready, but lacked writes of the closed store.
+  std::optional<Address> lacking_peer_;
   std::unique_ptr<Node> node_;  // Null while the store is closed.
 };
 
@@ -183,6 +186,7 @@ int Supervisor::Run() {
     notices_->SuspendWatchdog("opening the store");
     if (is_vouched) {
       Log(LogLevel::kWarn, "a peer vouches for its data, so the node replaces its damaged store");
+      lacking_peer_.reset();
       const absl::Status status = WithLock(directory, SetStoreAside);
       if (!status.ok()) return Fail("cannot set the damaged store aside", status);
     }
@@ -243,7 +247,10 @@ Supervisor::Closing Supervisor::Serve() {
   while (true) {
     // Under load, no peer ever has the very latest writes. So the node asks for those of the previous round.
     Delivery earlier = node_->delivery();
-    if (!Wait(kSupervisionMs) || has_commit_met_damage_) return Closing::kForNow;
+    if (!Wait(kSupervisionMs)) return Closing::kForNow;
+    // Suppose that the store has opened again for a peer that lacks its writes, and fails another commit.
+    // Further attempts would not help.
+    if (has_commit_met_damage_) return lacking_peer_ ? Closing::kForGood : Closing::kForNow;
     if (node_->damage().ok()) {
       if (earlier.has_stuck_peer)
         node_->SuspectDamage(absl::DataLossError("a peer needs data that the node cannot read"));
@@ -291,7 +298,7 @@ bool Supervisor::AwaitVoucher(Closing closing) {
     has_failed_ = true;
     return false;
   }
-  while (!AskPeers(*owed)) {
+  while (!AskPeers(*owed, closing)) {
     if (closing == Closing::kForNow || !Wait(kSupervisionMs)) return false;
   }
   return true;
@@ -309,22 +316,25 @@ bool Supervisor::Wait(int ms) {
   return !is_signalled_ && !has_failed_;
 }
 
-bool Supervisor::AskPeers(const OwedWrites& owed) {
+bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
   const bool is_cut_off = node_ != nullptr && !node_->delivery().reaches_peer;
-  const char* message =
-      "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
-      "node and save the readable data";
-  std::string commands = RescueAllCommand();
+  lacking_peer_.reset();
   std::string answers;
   for (const Address& peer : is_cut_off ? std::vector<Address>() : Peers()) {
     const absl::Status status = CallVouch(peer, owed);
     if (status.ok()) return true;
+    if (node_ == nullptr && ErrorReason(status) == reasons::kMemberNotInSync) lacking_peer_ = peer;
     absl::StrAppend(&answers, answers.empty() ? "" : "; ", peer.Target(), ": ", status.message());
-    if (node_ != nullptr || ErrorReason(status) != reasons::kMemberNotInSync) continue;
+  }
+  const char* message =
+      "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
+      "node and save the readable data";
+  std::string commands = RescueAllCommand();
+  if (closing == Closing::kForGood && lacking_peer_) {
     message =
         "keeps its damaged store and does not serve, because its peer may lack acknowledged Redis writes; "
         "stop the node, run these commands, move the data directory away, and start the node";
-    const std::string at_peer = CommandAt(settings_, peer);
+    const std::string at_peer = CommandAt(settings_, *lacking_peer_);
     commands = absl::StrCat(RescueCommand(at_peer + " rescue", settings_.data_directory), " && ", at_peer,
                             " load rescued.jsonl");
   }

@@ -8,10 +8,12 @@
 // | is open, stuck and owes writes | closes it for good                                                  |
 // | is open, and a peer vouches    | hands over its latest writes, and closes it                         |
 // | is open                        | serves the readable data, and asks again                            |
-// | fails a commit                 | closes it; exits if it has no peer                                  |
+// | fails a commit                 | closes it, and the second time for good if a peer lacks its writes  |
 // | is closed, and a peer vouches  | sets it aside, and starts with an empty one                         |
 // | was just closed, not for good  | opens it again                                                      |
-// | stays closed, or does not open | names the commands for a rescue, and asks again; exits if alone     |
+// | stays closed, or does not open | names the commands for a rescue, and asks again                     |
+//
+// A node without a peer exits in place of the fourth and the last row.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 #define LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 
