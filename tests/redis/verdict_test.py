@@ -124,6 +124,14 @@ class WithWitnessTest(VerdictTest):
         self.b.kill()
         self.await_verdict(self.a, NOT_SERVED, "B is down or cut off; A waits, because the witness is unavailable")
 
+    def test_the_witness_gives_no_verdict(self):
+        self.a.kill()
+        self.b.kill()
+        for words in ["health", "--wait", "1h"], ["status"]:
+            result = run(self.w, *words)
+            self.assertRegex(result.stdout, r"^No verdict: .* is a witness, .*; ask a node\.\n")
+            self.assertEqual(result.returncode, 3)
+
     def test_a_caller_that_reaches_only_the_replica(self):
         run_ip(f"rule add priority 1 iif lo to {self.a.host} blackhole")
         self.assertEqual(run(self.a, "health").returncode, NOT_SERVED)

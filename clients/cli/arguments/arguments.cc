@@ -772,6 +772,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   if (!IsAboutFunctions(arguments.verb)) {
     const NodeChoice choice = app.count("--node") > 0 ? NodeChoice::kNamed : NodeChoice::kDefault;
     ApplyHostDefaults(defaults, choice, &arguments.nodes, &arguments.security);
+    arguments.lacks_sudo = defaults.needs_root && choice == NodeChoice::kDefault;
   }
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());

@@ -172,6 +172,7 @@ struct Arguments {
   std::optional<int64_t> refusal_timeout_ms;  // For client::RetryOptions. Unset if --timeout is given.
   Verbosity verbosity = Verbosity::kNormal;
   SecurityArguments security;
+  bool lacks_sudo = false;  // The command names no node, and only root may read the defaults of this host.
 
   std::string key;                             // For commands about a single key.
   std::string value;                           // For put; may name a file.

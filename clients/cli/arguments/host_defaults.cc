@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdlib>
 
 #include "clients/cli/io/files.h"
@@ -11,6 +12,7 @@
 namespace lamppost::cli {
 
 HostDefaults ReadHostDefaults(const std::string& path) {
+  if (access(path.c_str(), R_OK) != 0 && errno == EACCES) return {{}, "", "", /*needs_root=*/true};
   Settings settings = ParseSettings(ReadFile(path).value_or(""));
   const auto if_readable = [](const std::string& file) {
     return access(file.c_str(), R_OK) == 0 ? file : "";

@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "clients/cli/arguments/arguments.h"
+#include "clients/cli/setup/layout.h"
 #include "clients/cli/testing/arguments_fixture.h"
 
 namespace lamppost::cli {
@@ -58,6 +59,13 @@ TEST_F(HostDefaultsTest, OwnIdentityReplacesTheToken) {
   setenv("LAMPPOST_TOKEN", "own", 1);
   EXPECT_EQ(ConnectionOf({"get", "x"}), "https://127.0.0.1:8100 host.crt ");
   unsetenv("LAMPPOST_TOKEN");
+}
+
+TEST_F(HostDefaultsTest, SetupTakesListsAndIpv6Addresses) {
+  const SetupRequest request = Good({"setup", "10.0.0.1,10.0.0.2:8001", "[fd00::1]"}).setup;
+  const absl::StatusOr<Layout> layout = Layout::Parse(request.hosts, "", 0);
+  ASSERT_TRUE(layout.ok()) << layout.status();
+  EXPECT_EQ(layout->Command(), "lamppost setup 10.0.0.1 10.0.0.2:8001 '[fd00::1]'");
 }
 
 TEST_F(HostDefaultsTest, MissingFilesGiveNoDefault) {

@@ -9,6 +9,7 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
   CLI::Option* hosts = setup->add_option(
       "HOST", request->hosts,
       "The addresses of the nodes A, B and so on, with :PORT unless that is 8000 [as installed]");
+  hosts->delimiter(',');  // As in --node and --peers.
   setup->add_option("--witness", request->witness, "Let the witness at this third host protect the two nodes")
       ->type_name("HOST")
       ->needs(hosts);

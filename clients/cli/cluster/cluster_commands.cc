@@ -139,7 +139,10 @@ int RunHealth(Context* context) {
       return context->Report(FailureOf(mistake->result));
     const Verdict verdict = JudgeWithPeers(context, nodes);
     const int64_t left_ms = end_ms - context->time().NowMs();
-    if (verdict.level == Verdict::Level::kSafe || left_ms <= 0) {
+    if (verdict.level == Verdict::Level::kSafe || verdict.level == Verdict::Level::kUnknown || left_ms <= 0) {
+      // The node of this host may serve at another port.
+      if (context->arguments().lacks_sudo && !nodes.front().result.ok())
+        return context->Report(FailureOf(nodes.front().result));
       context->Print(context->arguments().format == OutputFormat::kJson
                          ? TerminalJson(VerdictJson(verdict)) + "\n"
                          : FormatSentence(verdict, context->io().out_colour));

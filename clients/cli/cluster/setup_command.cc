@@ -242,6 +242,7 @@ std::string SetupText(const SetupRequest& request, const SetupPlan& plan) {
   std::string text = absl::StrCat(plan.self.is_witness() ? "The witness " : "Node ", plan.self.id,
                                   plan.files.empty() ? " was already set up" : " is set up",
                                   plan.self.is_witness() ? ".\n" : ", with TLS and a daily backup.\n");
+  if (plan.is_secret_unchecked) text += "Its secret is not checked yet, because this host reaches no node.\n";
   for (const Server& server : InvitedServers(request, plan)) {
     absl::StrAppend(&text, "\nAt ", server.address.host, " (", server.is_witness() ? "the witness " : "node ",
                     server.id, "), run:\n  ", plan.CommandFor(server), "\nIt asks for this secret:\n  ",

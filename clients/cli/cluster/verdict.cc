@@ -9,6 +9,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "clients/cli/setup/layout.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
 
@@ -28,6 +29,15 @@ std::string WithVerb(const NodeNames& names, absl::string_view singular, absl::s
   return absl::StrCat(Enumerate(names), " ", names.size() == 1 ? singular : plural);
 }
 
+// A witness is an ordinary server without peers, so only its id tells it from a single node. Its records
+// would not: it has none until the nodes reach it, and reading them would advance the clock of a lab's node.
+bool IsWitnessAnswer(const NodeStatus& node) {
+  const kv::v1::StatusResponse& status = node.result.response;
+  const bool has_its_id =
+      status.node_id() == kWitnessId || status.node_id() == "witness";  // As in the chart.
+  return node.result.ok() && has_its_id && status.peers().empty() && !status.has_redis();
+}
+
 // The answers of the nodes, arranged by member. The answers must outlive this object.
 class ClusterPicture {
  public:
@@ -43,7 +53,7 @@ class ClusterPicture {
   explicit ClusterPicture(const std::vector<NodeStatus>& nodes) {
     std::map<std::string, std::string> ids;  // By address.
     for (const NodeStatus& node : nodes) {
-      if (!node.result.ok()) continue;
+      if (!node.result.ok() || IsWitnessAnswer(node)) continue;
       answers_.push_back(&node.result.response);
       members_.insert(ids[node.address] = node.result.response.node_id());
     }
@@ -441,8 +451,17 @@ std::string WriteSentence(const ClusterPicture& cluster, const Verdict& verdict,
 Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   const ClusterPicture cluster(nodes);
   Verdict verdict;
+  const auto asked = std::ranges::find_if_not(nodes, IsWitnessAnswer);
+  if (asked == nodes.end()) {
+    const std::string text =
+        nodes.front().address + " is a witness, which does not know whether its nodes serve";
+    verdict.level = Verdict::Level::kUnknown;
+    verdict.findings = {{text, "Run 'lamppost health' at the host of a node, or name a node in --node."}};
+    verdict.sentence = absl::StrCat("No verdict: ", text, "; ask a node.");
+    return verdict;
+  }
   if (cluster.answers().empty()) {
-    const std::string text = absl::StrCat("no node answers (", nodes.front().result.status.message(), ")");
+    const std::string text = absl::StrCat("no node answers (", asked->result.status.message(), ")");
     verdict.findings = {{text, "Check --node, the nodes, and the network to them."}};
     verdict.sentence = absl::StrCat("Not served: ", text, ".");
     return verdict;
@@ -468,6 +487,7 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
 
 ExitCode ExitCodeOf(const Verdict& verdict) {
   if (verdict.level == Verdict::Level::kSafe) return kExitDone;
+  if (verdict.level == Verdict::Level::kUnknown) return kExitFailed;
   return verdict.level == Verdict::Level::kUnsafe ? kExitUnsafe : kExitNotServed;
 }
 
@@ -492,7 +512,7 @@ Json VerdictJson(const Verdict& verdict) {
   Json findings = Json::array();
   for (const Verdict::Finding& finding : verdict.findings)
     findings.push_back({{"text", finding.text}, {"advice", finding.advice}, {"danger", finding.is_danger}});
-  return {{"served", verdict.level != Verdict::Level::kNotServed},
+  return {{"served", verdict.level == Verdict::Level::kSafe || verdict.level == Verdict::Level::kUnsafe},
           {"safe", verdict.level == Verdict::Level::kSafe},
           {"sentence", verdict.sentence},
           {"findings", std::move(findings)},

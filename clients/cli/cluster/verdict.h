@@ -23,7 +23,8 @@ struct NodeStatus {
 };
 
 struct Verdict {
-  enum class Level { kSafe, kUnsafe, kNotServed };
+  // kUnknown: the caller has asked only a witness.
+  enum class Level { kSafe, kUnsafe, kNotServed, kUnknown };
 
   struct Finding {
     std::string text;       // A clause, such as "the disk of B is full".
@@ -42,7 +43,8 @@ struct Verdict {
   std::vector<std::string> waiting;
 };
 
-// Judges a member that has not answered by the reports of its peers. REQUIRES: `nodes` is not empty.
+// Judges a member that has not answered by the reports of its peers, and ignores the answer of a witness.
+// REQUIRES: `nodes` is not empty.
 Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
 
 ExitCode ExitCodeOf(const Verdict& verdict);

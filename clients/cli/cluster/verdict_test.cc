@@ -71,6 +71,19 @@ TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
   EXPECT_EQ(Sentence({hidden}), "Not served: no node answers (no route).");
 }
 
+TEST_F(VerdictTest, AWitnessIsNoNode) {
+  const Verdict verdict = JudgeCluster({Answer('W', "")});
+  EXPECT_EQ(verdict.sentence,
+            "No verdict: W:1 is a witness, which does not know whether its nodes serve; ask a node.");
+  EXPECT_EQ(ExitCodeOf(verdict), kExitFailed);
+  EXPECT_EQ(VerdictJson(verdict)["served"], false);
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "", "node_id: 'witness'")})), kExitFailed);
+  NodeStatus dead{"A:1", {}};
+  dead.result.status = absl::UnavailableError("no route");
+  EXPECT_EQ(Sentence({Answer('W', ""), dead}), "Not served: no node answers (no route).");
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "A")})), kExitDone);
+}
+
 TEST_F(VerdictTest, StartingNodesAreNotCutOff) {
   const std::string start = "state: NODE_STATE_DECIDING uptime_ms: 100";
   const std::string unknown = absl::StrCat(kLost, "node_id: ''");
@@ -115,7 +128,8 @@ TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
   EXPECT_THAT(first_finding({Answer('A', "B", "redis { other_mode_members: 'B' }")}),
               ::testing::StartsWith("the members have different Redis modes"));
   EXPECT_EQ(first_finding({Answer('A', "BC", Redis(""), kLost)}),
-            "the cluster has more than the two members that the Redis fail-over serves");
+            "Not served: the cluster has more than the two members that the Redis fail-over serves; A waits "
+            "for a primary.");
   EXPECT_EQ(first_finding({Answer('A', ""), Answer('B', "")}), "A does not know B as a member");
   EXPECT_EQ(
       first_finding({Answer('A', "B", "",

@@ -68,6 +68,15 @@ void ExplainNotConnected(const Arguments& arguments, Failure* failure) {
                                                 gave_up ? server : ""));
 }
 
+// Without the defaults of its host, the command has called port 8000 in plain text.
+void ExplainMissingSudo(const Arguments& arguments, Failure* failure) {
+  constexpr char kAdvice[] = "only root has the token for the node of this host; run the command with sudo";
+  if (!arguments.lacks_sudo) return;
+  const std::string reason = ErrorReason(failure->status);
+  if (reason == reasons::kPlainText) failure->status = WithMessage(failure->status, kAdvice);
+  if (reason == reasons::kNotConnected) failure->hint = kAdvice;
+}
+
 }  // namespace
 
 Context::Context(const Arguments& arguments, const Io& io)
@@ -253,6 +262,7 @@ int Context::Report(Failure failure) {
   if (ErrorReason(failure.status) == reasons::kSessionLost && !arguments_.session_file.empty())
     failure.hint = absl::StrCat("remove ", arguments_.session_file, " to begin a new session");
   ExplainNotConnected(arguments_, &failure);
+  ExplainMissingSudo(arguments_, &failure);
   *io_.err << Describe(failure) << std::flush;
   if (failure.outcome != client::Outcome::kFailed) return kExitUnknown;
   return ErrorReason(failure.status) == reasons::kConditionFailed ? kExitConditionFailed : kExitFailed;

@@ -15,8 +15,10 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
   text = absl::StripAsciiWhitespace(text);
   const std::vector<absl::string_view> parts = absl::StrSplit(text, '.');
   if (absl::StatusOr<security::Secret> secret = security::Secret::Parse(parts[0]); secret.ok()) {
-    JoinSecret parsed{*std::move(secret)};
-    const bool is_decoded = parts.size() == 1 || absl::WebSafeBase64Unescape(parts[1], &parsed.access);
+    std::string details;
+    const bool is_decoded = parts.size() > 1 && absl::WebSafeBase64Unescape(parts[1], &details);
+    const std::pair<std::string, std::string> split = absl::StrSplit(details, absl::MaxSplits('\n', 1));
+    const JoinSecret parsed{*std::move(secret), split.first, split.second};
     if (is_decoded && parsed.Text() == text) return parsed;
   }
   return absl::InvalidArgumentError(
@@ -25,10 +27,10 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
 }
 
 std::string JoinSecret::Text() const {
-  if (secret.is_for_witness()) return secret.Text();
   constexpr size_t kChecksumDigits = 8;
-  const std::string hash = security::TokenHash::Of(access).Text();
-  return absl::StrCat(secret.Text(), ".", absl::WebSafeBase64Escape(access), ".",
+  const std::string details = absl::StrCat(command, "\n", access);
+  const std::string hash = security::TokenHash::Of(details).Text();
+  return absl::StrCat(secret.Text(), ".", absl::WebSafeBase64Escape(details), ".",
                       hash.substr(hash.size() - kChecksumDigits));
 }
 

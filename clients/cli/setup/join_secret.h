@@ -1,8 +1,7 @@
 // The text that one `lamppost setup` prints, and that `lamppost setup --join` asks for at another host.
 //
-// For a witness, it is the witness's secret. A node also needs the users of the cluster, so its text has
-// three parts, separated by dots: the cluster's secret, the access file in base64url, and a checksum of that
-// file.
+// It has three parts, separated by dots: the secret, the details in base64url, and a checksum of the details.
+// The details are a line with the command, and then the access file.
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_JOIN_SECRET_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_JOIN_SECRET_H_
 
@@ -22,6 +21,7 @@ struct JoinSecret {
   std::string Text() const;
 
   security::Secret secret;
+  std::string command;  // Layout::Command of the printing host, which the joining host compares with its own.
   std::string access = {};  // The content of the access file. Empty for a witness.
 };
 

@@ -101,11 +101,15 @@ class Planner {
   absl::StatusOr<SetupPlan> Run() {
     for (const auto step : {&Planner::ReadLayout, &Planner::FindSelf, &Planner::CheckInstallation,
                             &Planner::CheckPorts, &Planner::CheckHostsOfNewCluster, &Planner::GetSecret,
-                            &Planner::GetUsers, &Planner::CheckCluster}) {
+                            &Planner::GetUsers, &Planner::CheckCluster, &Planner::CheckSecretOfWitness}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
-    SetupPlan plan{
-        layout_, self_, {*secret_, access_}, new_password_, !host_->HasAddress(self_.address.host)};
+    SetupPlan plan{layout_,
+                   self_,
+                   {*secret_, layout_.Command(), access_},
+                   new_password_,
+                   !host_->HasAddress(self_.address.host),
+                   is_secret_unchecked_};
     AddFiles(&plan);
     AddCommands(&plan);
     return plan;
@@ -269,8 +273,15 @@ class Planner {
     if (!text.ok()) return text.status();
     absl::StatusOr<JoinSecret> given = JoinSecret::Parse(*text);
     if (!given.ok()) return given.status();
+    if (given->command != layout_.Command()) {
+      return Refusal("this secret was printed for '", given->command,
+                     " --join', which differs from this command; ",
+                     "use the command and the secret that 'lamppost setup' prints at a node");
+    }
     if (!present.empty() && std::ranges::count(present, given->secret) == 0) {
-      return Refusal(kSecretPath, " already has another secret; check that this is the right host",
+      return Refusal(kSecretPath, " already has another secret. If no cluster uses that one any more, run ",
+                     "'systemctl stop lamppost-kv@", self_.id, "; mv ", kSecretPath,
+                     " /root/old.secret', and then this command again",
                      self_.is_witness() ? ". To share a witness, see docs/operations.md" : "");
     }
     secret_ = given->secret;
@@ -305,9 +316,10 @@ class Planner {
   }
 
   // One node that answers proves the secret. A replaced host must not depend on more, because others may be
-  // down, too. A witness never calls the nodes, so a firewall may keep it from them.
+  // down, too.
   absl::Status CheckCluster() {
-    const bool is_joining = request_.joins && !installed_ && !self_.is_witness();
+    const bool is_joining =
+        request_.joins && !self_.is_witness() && (!installed_ || !host_->Read(kSecretPath));
     if (!is_joining && !changes_witness_) return absl::OkStatus();
     if (changes_witness_) {
       if (const auto is_listening = IsListening(*layout_.witness); !is_listening.ok())
@@ -333,6 +345,22 @@ class Planner {
                    "); check the addresses, the firewall, and that the secret is from this cluster");
   }
 
+  // A running witness never calls the nodes, so a firewall may keep it from them.
+  absl::Status CheckSecretOfWitness() {
+    if (!request_.joins || !self_.is_witness()) return absl::OkStatus();
+    std::vector<std::string> failures;
+    for (const Server& node : layout_.nodes) {
+      if (!host_->IsListening(node.address).value_or(false)) continue;
+      const absl::Status status = host_->AskServer(node.address, *secret_).status();
+      if (absl::IsUnauthenticated(status)) return absl::OkStatus();
+      failures.emplace_back(status.message());
+    }
+    is_secret_unchecked_ = failures.empty();
+    if (is_secret_unchecked_) return absl::OkStatus();
+    return Refusal("the secret is outdated or from another cluster, because no node matches it (",
+                   absl::StrJoin(failures, "; "), "); 'lamppost setup' at a node prints the current one");
+  }
+
   // The settings come last, because they mark the host as set up. After an interruption, the next run finds
   // the earlier files, and keeps them.
   void AddFiles(SetupPlan* plan) {
@@ -356,8 +384,12 @@ class Planner {
   void AddCommands(SetupPlan* plan) const {
     if (changes_witness_) plan->commands.push_back({"systemctl", "restart", plan->Unit()});
     plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "--no-block", plan->Unit()});
-    if (!self_.is_witness())
-      plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
+    if (self_.is_witness()) return;
+    plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
+    if (installed_) return;
+    // A node refuses a backup until it has met its peers, and LamppostBackupMissing fires after an hour.
+    plan->commands.push_back(
+        {"systemd-run", "--quiet", "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
   }
 
   const SetupRequest& request_;
@@ -366,6 +398,7 @@ class Planner {
   Layout layout_;
   Server self_;
   bool changes_witness_ = false;
+  bool is_secret_unchecked_ = false;
   std::optional<security::Secret> secret_;
   std::string access_;
   std::string new_password_;
@@ -378,7 +411,8 @@ std::string SetupPlan::CommandFor(const Server& server) const {
 }
 
 std::string SetupPlan::SecretFor(const Server& server) const {
-  return server.is_witness() ? JoinSecret{secrets.secret.ForWitness()}.Text() : secrets.Text();
+  return server.is_witness() ? JoinSecret{secrets.secret.ForWitness(), secrets.command}.Text()
+                             : secrets.Text();
 }
 
 absl::StatusOr<SetupPlan> PlanSetup(const SetupRequest& request, SetupHost* host) {

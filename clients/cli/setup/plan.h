@@ -49,7 +49,8 @@ class SetupHost {
   virtual absl::Status CheckPortIsFree(int port) = 0;
   // Returns whether a program listens at the address, or an error if its host does not answer.
   virtual absl::StatusOr<bool> IsListening(const Address& address) = 0;
-  // Returns an error if no server with this secret answers at the address.
+  // Returns an error if no server with this secret answers at the address. With a witness's secret, a node of
+  // its cluster passes the TLS handshake, and then answers UNAUTHENTICATED.
   virtual absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) = 0;
   virtual absl::StatusOr<std::string> AskUserForSecret() = 0;
   virtual absl::StatusOr<std::string> AskUserForPassword() = 0;
@@ -75,8 +76,9 @@ struct SetupPlan {
   Layout layout;
   Server self;
   JoinSecret secrets;
-  std::string new_password = {};  // The application's password, if this run has generated it.
-  bool names_ids = false;         // The hosts may not see their own addresses, so each command has --id.
+  std::string new_password = {};     // The application's password, if this run has generated it.
+  bool names_ids = false;            // The hosts may not see their own addresses, so each command has --id.
+  bool is_secret_unchecked = false;  // This host is the witness, and has reached no node.
 
   // Write the files in this order, and then run the commands.
   std::vector<SetupFile> files = {};

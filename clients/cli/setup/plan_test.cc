@@ -49,6 +49,9 @@ struct FakeHost : SetupHost {
     if (!IsLoopback(address.host) && !network->contains(address.host))
       return absl::UnavailableError("no route");
     const FakeHost& host = IsLoopback(address.host) ? *this : network->at(address.host);
+    if (host.running && !host.running->self.is_witness() &&
+        host.running->secrets.secret.ForWitness() == secret)
+      return absl::UnauthenticatedError("unknown token");
     if (!host.running || host.running->secrets.secret != secret)
       return absl::UnavailableError("no handshake");
     const Layout& layout = host.running->layout;
@@ -114,6 +117,15 @@ class SetupPlanTest : public ::testing::Test {
            nullptr;
   }
 
+  // Returns the text that another cluster with these addresses has printed.
+  std::string ForeignSecretFor(const std::string& id) {
+    const SetupPlan other{
+        hosts_["a"].running->layout,
+        {},
+        {security::Secret::Make().value(), hosts_["a"].running->secrets.command, "app read\n"}};
+    return other.SecretFor({id, {}});
+  }
+
   static std::vector<std::string> CommandsOf(const SetupPlan& plan) {
     std::vector<std::string> lines;
     for (const auto& words : plan.commands) lines.push_back(absl::StrJoin(words, " "));
@@ -134,7 +146,8 @@ TEST_F(SetupPlanTest, NodesShareTheSecretAndThePassword) {
   EXPECT_EQ(settings["LAMPPOST_KV_PEERS"], "https://a:8000,https://b:8000");
   EXPECT_EQ(settings["LAMPPOST_KV_REDIS_WITNESS"], "https://w:8000");
   EXPECT_THAT(CommandsOf(first),
-              ElementsAre(HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer")));
+              ElementsAre(HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer"),
+                          HasSubstr("--on-active=30m systemctl start --no-block lamppost-backup")));
 }
 
 TEST_F(SetupPlanTest, WitnessGetsOnlyItsOwnSecretAndNoBackup) {
@@ -213,13 +226,53 @@ TEST_F(SetupPlanTest, HostBehindNatNamesItself) {
 
 TEST_F(SetupPlanTest, JoinsOnlyTheClusterThatTheCommandDescribes) {
   const std::string secret = Install("a").secrets.Text();
-  const JoinSecret foreign{security::Secret::Make().value(), "app read\n"};
-  EXPECT_THAT(RefusalAt("b", foreign.Text()), HasSubstr("no other node answers with this secret"));
-  request_.hosts = {"b", "a"};
-  EXPECT_THAT(RefusalAt("b", secret), HasSubstr("another order"));
-  request_.hosts = {"a", "b"};
-  request_.witness = "";
+  const std::string of_witness = hosts_["a"].running->SecretFor({kWitnessId, {}});
+  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
+  const auto names_the_command =
+      HasSubstr("printed for 'lamppost setup a b --witness w --redis-port 6379 --join'");
+  const SetupRequest right = request_;
+  std::vector<SetupRequest> typos(4, right);
+  typos[0].hosts = {"b", "a"};
+  typos[1].hosts = {"a", "b:8001"};
+  typos[2].witness = "w:8001";
+  typos[3].redis_port = 6380;
+  for (const SetupRequest& typo : typos) {
+    request_ = typo;
+    EXPECT_THAT(RefusalAt("b", secret), names_the_command);
+    EXPECT_THAT(RefusalAt("w", of_witness), names_the_command);
+  }
+  request_ = right;
+  for (const char* witness : {"", "typo"}) {
+    request_.witness = witness;
+    EXPECT_THAT(RefusalAt("b", secret), names_the_command);
+  }
+  request_ = right;
+  hosts_["a"].running->layout.witness.reset();
   EXPECT_THAT(RefusalAt("b", secret), HasSubstr("use the command that"));
+}
+
+TEST_F(SetupPlanTest, WitnessChecksItsSecretIfItReachesANode) {
+  const SetupPlan first = Install("a");
+  const std::string current = first.SecretFor(*first.layout.witness), outdated = ForeignSecretFor(kWitnessId);
+  EXPECT_THAT(RefusalAt("w", outdated), HasSubstr("the secret is outdated"));
+  EXPECT_FALSE(Plan("w", current).value().is_secret_unchecked);
+  auto hidden = hosts_.extract("a");
+  EXPECT_TRUE(Install("w", outdated).is_secret_unchecked);
+  hosts_.insert(std::move(hidden));
+
+  EXPECT_THAT(RefusalAt("w", current), HasSubstr("systemctl stop lamppost-kv@W; mv /etc/lamppost/secret"));
+  hosts_["w"].ports.clear();
+  hosts_["w"].files.erase(kSecretPath);
+  Install("w", current);
+  EXPECT_EQ(hosts_["w"].files[kSecretPath], first.secrets.secret.ForWitness().Text() + "\n");
+}
+
+TEST_F(SetupPlanTest, NodeThatHasLostItsSecretChecksTheNewOne) {
+  const SetupPlan first = InstallAll();
+  hosts_["b"].ports.clear();
+  hosts_["b"].files.erase(kSecretPath);
+  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
+  EXPECT_EQ(RefusalAt("b", first.secrets.Text()), "");
 }
 
 TEST_F(SetupPlanTest, RefusesOtherInstallations) {
@@ -229,8 +282,7 @@ TEST_F(SetupPlanTest, RefusesOtherInstallations) {
   EXPECT_THAT(RefusalAt("a"), HasSubstr("kv-A has the data of an earlier installation"));
   hosts_["a"].files.clear();
   InstallAll();
-  const JoinSecret foreign{security::Secret::Make().value(), "app read\n"};
-  EXPECT_THAT(RefusalAt("b", foreign.Text()), HasSubstr("already has another secret"));
+  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("already has another secret"));
   request_.witness = "";
   EXPECT_THAT(RefusalAt("a"),
               HasSubstr("already set up with 'lamppost setup a b --witness w --redis-port 6379'"));
@@ -245,6 +297,7 @@ TEST_F(SetupPlanTest, SecondRunWritesNothingAndKnowsTheSameSecret) {
     const SetupPlan again = Install("b");
     EXPECT_THAT(again.files, IsEmpty());
     EXPECT_THAT(CommandsOf(again), Not(Contains(HasSubstr("restart"))));
+    EXPECT_THAT(CommandsOf(again), Not(Contains(HasSubstr("systemd-run"))));
     EXPECT_EQ(again.layout.Command(), first.layout.Command());
     EXPECT_EQ(again.secrets.Text(), first.secrets.Text());
     EXPECT_EQ(again.new_password, "");
