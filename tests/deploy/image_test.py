@@ -208,14 +208,14 @@ class InPlaceOfRedisTest(ContainerTest):
         self.project.up(self.own_file)
         client = self.add_client()
         self.assert_gives_no_data(client, "redis")
-        secret = (self.project.volume("redis-data") / "secret").read_text()
+        secret = (self.project.volume("lamppost-data") / "secret").read_text()
 
         self.own_file.write_text(self.own_file.read_text().replace("my-password", "it's $$new \\n"))
         self.project.up(self.own_file)
         get = ["redis-cli", "-h", "redis", "get", "private"]
         self.assertEqual(client.output(*get, variables=["REDISCLI_AUTH=it's $new \\n"]), "hidden-value\n")
         self.assertIn("WRONGPASS", client.execute(*get, variables=["REDISCLI_AUTH=my-password"]).stdout)
-        self.assertEqual((self.project.volume("redis-data") / "secret").read_text(), secret)
+        self.assertEqual((self.project.volume("lamppost-data") / "secret").read_text(), secret)
         self.assertEqual(self.project["redis"].stop(), 0)
 
     def test_without_a_password(self):

@@ -1,6 +1,7 @@
 """Runs the procedures of docs/operations.md, and the restore of docs/two-hosts.md, on three hosts."""
 
 import os
+import re
 import shutil
 import unittest
 
@@ -10,7 +11,8 @@ from procedures import blocks_of, perform
 
 class OperationsTest(ClusterTestCase):
     def test_backup_restores_the_whole_cluster(self):
-        (restore,) = blocks_of("two-hosts", "Restore a backup")
+        restore = re.sub(r"# at B\n[^#]*", lambda at_b: at_b[0] + at_b[0].replace("B", "C"),
+                         "".join(blocks_of("two-hosts", "Restore a backup")))
         self.cluster.put("B", "kept", "before", "--replicas", "3")
         self.cluster.host("A").run("systemctl start lamppost-backup")
         self.cluster.put("B", "kept", "after", "--replicas", "3")

@@ -32,16 +32,16 @@ def invitations_in(output):
 def perform(cluster, block, nodes="ABC", witness=""):
     """Runs the lines below each comment such as "# at A", "# at A, B and W" or "# at each host" there.
 
-    Returns their output. `cluster.host(node)` is the host of each of the nodes. The shell's variable ID is the name of
-    the host's node. `witness` names a further host, which "each host" does not include. If an earlier `lamppost setup`
-    of the block has printed a command, that command gets its secret typed in.
+    Returns their output. `cluster.host(node)` is the host of each of the nodes. `witness` names a further host, which
+    "each host" does not include. If an earlier `lamppost setup` of the block has printed a command, that command gets
+    its secret typed in. A variable that the lines have not set is an error, because the reader's shell lacks it, too.
     """
     parts = re.split(r"(?m)^# at (.+)\n", with_addresses(cluster, block, nodes + witness))
     assert parts[0] == "", parts[0]
     output = ""
     for place, lines in zip(parts[1::2], parts[2::2]):
         for node in nodes if place == "each host" else re.split(", | and ", place):
-            script = f"set -e\nID={node}\n{lines}"
+            script = f"set -eu\n{lines}"
             if "--join" not in lines:
                 output += cluster.host(node).run(script)
                 continue

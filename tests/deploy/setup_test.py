@@ -62,12 +62,33 @@ class ProtectedPairTest(SetupTestCase):
         self.assertIn('"text": "10"', self.pair.follow("Use the command line"))
         self.assertEqual(self.at("B", "lamppost get x; lamppost --node https://10.0.0.1:8000 get x"), "10\n10\n")
 
+    def test_other_users_are_told_to_use_sudo(self):
+        for words in "health", "status", "get x":
+            self.assertIn("with sudo", self.at("A", f"! runuser -u nobody -- lamppost {words}"))
+
+    def test_witness_gives_no_verdict(self):
+        self.assertRegex(self.at("W", "lamppost health --wait 1h; echo $?"), r"^No verdict: .*ask a node\.\n3\n$")
+
+    def test_lost_password_is_replaced(self):
+        for node in NODES:
+            self.at(node, "cp /etc/lamppost/access /root/access")
+            self.addCleanup(self.pair.await_reply, node, "PING", "PONG")
+            self.addCleanup(self.at, node, "cat /root/access >/etc/lamppost/access")
+        create, add, remove = blocks_of("two-hosts", "Replace a lost password")
+        url = f"redis://app2:{self.pair.perform(create).strip()}@localhost:6379"
+        self.pair.host("B").copy_in(f"{self.pair.host('A').directory}/root/new.user", "/root/new.user")
+        self.pair.perform(add + remove)
+        for host in map(self.pair.host, NODES):
+            hosts.wait_for("the old password to fail", lambda: "PONG" not in host.ask(f"redis-cli -u {self.url} PING"))
+            hosts.wait_for("the new password", lambda: host.ask(f"redis-cli -u {url} SET renewed 1") == "OK\n")
+
     def test_lab_runs_beside_the_node(self):
         self.at("A", "systemd-run --quiet --unit lab lamppost-kv --id L --port 8001 --data-dir /tmp/lab")
         self.addCleanup(self.at, "A", "systemctl stop lab")
         self.assertRegex(self.at("A", "lamppost --node http://127.0.0.1:8001 --timeout 30s put x 10"), r"OK \d+@L")
 
     def test_each_node_backs_up(self):
+        self.assertIn("lamppost-backup", self.at("B", "systemctl list-units --all --no-legend 'run-*.timer'"))
         self.pair.follow("Back up every day")
         for node in NODES:
             self.at(node, "systemctl is-active lamppost-backup.timer && ls /var/lib/lamppost-backups/*.snapshot")
@@ -153,12 +174,15 @@ class FreshHostsTest(SetupTestCase):
         self.assert_refused("A", SETUP, "/var/lib/lamppost/kv-A has the data of an earlier installation")
 
     def test_refuses_wrong_secrets(self):
-        foreign = invitations_in(self.at("A", SETUP))["B"][1]
+        foreign = invitations_in(self.at("A", SETUP))
         self.at("A", "dpkg --purge lamppost && dpkg -i lamppost_*.deb")
         secret = invitations_in(self.at("A", SETUP))["B"][1]
-        self.assert_refused("B", f"echo {foreign} | {SETUP} --join", "no other node answers with this secret")
+        self.assert_refused("B", f"echo {foreign['B'][1]} | {SETUP} --join", "no other node answers with this secret")
         self.assert_refused("B", f"echo {secret[:-1]} | {SETUP} --join", "incomplete")
         self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "use the command that")
+        for typo in SETUP.replace("6379", "6380"), SETUP.replace("10.0.0.3", "w.invalid"):
+            self.assert_refused("B", f"echo {secret} | {typo} --join", "was printed for")
+        self.assert_refused("W", f"echo {foreign['W'][1]} | {SETUP} --join", "the secret is outdated")
         self.assert_refused("W", f"echo {secret} | {SETUP} --join", "must not get the secret of the nodes")
 
     def test_second_cluster_shares_the_witness(self):
@@ -169,7 +193,8 @@ class FreshHostsTest(SetupTestCase):
         (command, secret), (_, witness_secret) = invitations["B"], invitations["W"]
         self.at("B", f"echo {secret} | {command}")
         self.assert_refused("W", f"echo {witness_secret} | {command}", "another secret.*To share a witness")
-        self.at("W", f"echo {witness_secret} >>/etc/lamppost/secret")
+        line = self.at("A", "lamppost secret witness /etc/lamppost/secret").strip()
+        self.at("W", f"echo {line} >>/etc/lamppost/secret")
         self.pair.await_safety()
         self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
 
