@@ -152,6 +152,63 @@ TEST_F(ForeignStoreTest, ServesNobodyAmongHostsThatItHasNeverMet) {
   production_->Stop(0);
   production_.Settle();
   EXPECT_FALSE(production_.Put(1, "lost"));
+  production_->Stop(1);
+  production_.Start({1});
+  EXPECT_FALSE(production_.Put(1, "lost"));
+}
+
+TEST_F(ForeignStoreTest, DiskOfALoneNodeDoesNotPassForThatOfAMember) {
+  Site lone(FullMesh({"B"}), /*seed=*/2);
+  lone.Start({0});
+  production_.Start({0, 1});
+  ASSERT_TRUE(lone.Put(0, "test"));
+  production_.Replace(1, lone->CopyDisk(0));
+  EXPECT_EQ(production_.KeysOf(0), 0u);
+  EXPECT_FALSE(production_.Put(1, "lost"));
+}
+
+TEST_F(ForeignStoreTest, NewDiskKeepsTheWritesThatItHasTakenAlone) {
+  production_.Start({0, 1});
+  production_->Stop(0);
+  production_.Replace(1, std::make_unique<MemoryStorage>());
+  ASSERT_TRUE(production_.Put(1, "alone"));
+  production_->Stop(1);
+  production_.Start({0, 1});
+  EXPECT_EQ(production_.KeysOf(0), 1u);
+}
+
+// A has begun alone, and knows B only from its record.
+TEST(ClusterIdTest, ForeignNodeAtTheAddressOfAnAddedMemberStopsNothing) {
+  std::vector<NodeSpec> specs = PairAt("p");
+  specs[0].peers.clear();
+  Site site(specs, /*seed=*/1);
+  Site staging(PairAt("s"), /*seed=*/2);
+  for (Site* const each : {&site, &staging}) each->Start({0, 1});
+  site->Run(0, [](Replica* a) { a->Propose(a->members().PlanAddition("B", "pb").value()); });
+  site.Settle();
+  ASSERT_TRUE(site.IdOf(0).is_final);
+  site->Stop(0);
+  site.Replace(1, staging->CopyDisk(1));
+  site.Start({0});
+  EXPECT_TRUE(site.Put(0, "served"));
+}
+
+// At B's address runs the B of two nodes that still wait for their third one.
+TEST(ClusterIdTest, ForeignNodeWithAProvisionalIdMakesNoDuplicate) {
+  Site site(PairAt("p"), /*seed=*/1);
+  site.Start({0, 1});
+  for (int round = 0; round < 40; ++round) {
+    site->Advance(250);
+    site->RunUntilIdle(0);
+    SyncAnswer answer;
+    answer.clock = {1, {"B", uint64_t{1} << 32}};
+    answer.cluster = "test";
+    answer.cluster_id = {.value = 7};
+    answer.boot_id = 7;
+    answer.refusal = Refusal::kDuplicateNodeId;
+    site->Run(0, [&](Replica* a) { a->ReceiveAnswer(0, answer); });
+  }
+  EXPECT_TRUE(site.Put(0, "served"));
 }
 
 }  // namespace

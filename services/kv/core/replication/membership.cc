@@ -2,10 +2,12 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <set>
 #include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -18,6 +20,9 @@ namespace {
 constexpr uint64_t kClockLeadMaxMs = 60'000;
 // In Space::kMeta, followed by the node id of a peer.
 constexpr absl::string_view kMemoryKeyPrefix = "memory/";
+// In Space::kMeta: the addresses of --peers at the store's first write, and Membership::foreign_seed_.
+constexpr absl::string_view kSeedsKey = "seeds";
+constexpr absl::string_view kForeignSeedKey = "foreign";
 
 Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
   return {MemberKey(node_id), action::Put{{Value::Kind::kData, EncodeMemberRecord(record)}}};
@@ -81,6 +86,7 @@ Membership::Membership(const ReplicaOptions& options, const LocalState* own, con
 absl::Status Membership::Load(const Store& store) {
   was_filling_ = data_->state().filling;
   if (absl::Status status = LoadMemory(store); !status.ok()) return status;
+  if (absl::Status status = LoadSeeds(store); !status.ok()) return status;
   absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kMembersKey);
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) return absl::OkStatus();
@@ -90,6 +96,21 @@ absl::Status Membership::Load(const Store& store) {
     for (Peer& peer : peers_) {
       if (peer.address() == member.address) peer.Identify(member.node_id);
     }
+  }
+  return absl::OkStatus();
+}
+
+absl::Status Membership::LoadSeeds(const Store& store) {
+  const absl::StatusOr<std::optional<std::string>> stored = store.Get(Space::kMeta, kSeedsKey);
+  const absl::StatusOr<std::optional<std::string>> foreign = store.Get(Space::kMeta, kForeignSeedKey);
+  if (!stored.ok() || !foreign.ok()) return stored.ok() ? foreign.status() : stored.status();
+  foreign_seed_ = foreign->value_or("");
+  const std::vector<std::string>& addresses = options_.peer_addresses;
+  const std::string seeds = absl::StrJoin(std::set(addresses.begin(), addresses.end()), ",");
+  if (data_->state().max_write > 0) {
+    has_moved_ = stored->value_or(seeds) != seeds;
+  } else if (*stored != seeds) {
+    group_->output.batch.Put(Space::kMeta, std::string(kSeedsKey), seeds);
   }
   return absl::OkStatus();
 }
@@ -347,9 +368,21 @@ bool Membership::AllShare(const ClusterId& id) const {
 }
 
 bool Membership::IsInForeignCluster() const {
-  return has_met_foreign_node_ && std::none_of(peers_.begin(), peers_.end(), [](const Peer& peer) {
-           return peer.has_answered() || (peer.is_seed() && !peer.node_id().empty());
-         });
+  if (foreign_seed_.empty()) return false;
+  bool has_foreign_seed = false;
+  for (const Peer& peer : peers_) {
+    if (peer.has_answered() || (peer.is_seed() && !peer.node_id().empty())) return false;
+    has_foreign_seed |= peer.is_seed() && peer.address() == foreign_seed_;
+  }
+  return has_foreign_seed;
+}
+
+// A cluster with a final id has met all of its first members, and they have had that id. So this store is a
+// new disk, or belongs to a node that is being added, or is foreign. A new disk has not moved, and the
+// cluster knows no incarnation of a new member.
+bool Membership::IsStrangerTo(const SyncAnswer& answer) const {
+  return has_moved_ && answer.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value &&
+         answer.version_vector.NewestIncarnation(options_.node_id) != 0;
 }
 
 // The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
@@ -396,11 +429,20 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
     return refuse(
         absl::StrCat("the peer belongs to cluster ", answer.cluster, ", not to ", options_.cluster));
   if (answer.cluster_id.IsForeignTo(own_.cluster_id)) {
-    has_met_foreign_node_ = true;
+    if (peer->node_id().empty() && foreign_seed_ != peer->address() && !IsInForeignCluster()) {
+      foreign_seed_ = peer->address();
+      group_->output.batch.Put(Space::kMeta, std::string(kForeignSeedKey), foreign_seed_);
+    }
     return refuse(absl::StrCat("the peer's data belongs to the cluster with the id ",
                                answer.cluster_id.ToHex(), ", but this node's to ", own_.cluster_id.ToHex(),
                                "; check --peers, and see 'A node of another cluster' in docs/operations.md"));
   }
+  // Suppose that a member's address leads to a foreign node whose id is still provisional. It may know
+  // another process with this node's id, or none. A member with a new disk would not say so.
+  const bool denies = answer.refusal == Refusal::kDuplicateNodeId || answer.refusal == Refusal::kRemoved ||
+                      answer.refusal == Refusal::kNotAMember;
+  if (denies && own_.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value)
+    return refuse(ToString(answer.refusal));
   if (node_id == options_.node_id) {
     if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
     // An address that belonged to another member is kept, because that member still exists.

@@ -113,9 +113,13 @@ class Membership {
   // Whether the node has peers, and each one accepts it and has answered with this cluster id.
   bool AllShare(const ClusterId& id) const;
   // Whether the store has been put among the hosts of another cluster: a foreign node has answered at an
-  // address of --peers, and this store has never met a member at any of them. A store that has met one
-  // treats a foreign node like an absent member, so a reused address does not stop it.
+  // address of --peers, also before a restart, and this store has never met a member at any of them. A store
+  // that has met one treats a foreign node like an absent member, so a reused address does not stop it.
   bool IsInForeignCluster() const;
+  // Whether this store must keep its provisional id, although the answer has a final one. Suppose that a node
+  // has run alone, and that its disk now replaces that of a member with the same node id. Its writes are
+  // foreign.
+  bool IsStrangerTo(const SyncAnswer& answer) const;
   // Returns the wall clock in microseconds since 1970, but at most a minute more than any peer's. So
   // one wrong wall clock cannot push the counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;
@@ -169,6 +173,7 @@ class Membership {
 
   void Save();
   absl::Status LoadMemory(const Store& store);
+  absl::Status LoadSeeds(const Store& store);
   void RememberMemory(const Peer& peer);
   const Peer* FindMember(const std::string& node_id) const;
   bool IsRefused(const std::string& node_id, uint64_t birth) const;
@@ -189,7 +194,9 @@ class Membership {
   std::vector<Peer> peers_;
   // The node was filling before its restart, and has forgotten what its peers had reported.
   bool was_filling_ = false;
-  bool has_met_foreign_node_ = false;                      // Since the start of this process.
+  bool has_moved_ = false;  // The store has writes from a time with other --peers.
+  std::string
+      foreign_seed_;  // An address of --peers at which only a foreign node has answered. Usually empty.
   std::map<std::string, uint64_t> memory_bytes_;           // By node id: the latest report, which is stored.
   std::map<std::string, RecordedMember> records_;          // By node id.
   std::map<ProcessId, std::optional<uint64_t>> rejected_;  // Since when; unset once that has been logged.

@@ -119,7 +119,7 @@ absl::Status Replica::Load() {
                             EncodeIdentity({options_.node_id, options_.cluster}));
     data_.SetFilling(options_.replaces_store);
     group_.changes_state = true;
-    return absl::OkStatus();
+    return members_.Load(*store_);
   }
   if (**format != absl::StrCat(kFormatVersion)) {
     return Precondition(
@@ -151,6 +151,7 @@ absl::Status Replica::Load() {
   node_.Load(*state, duplicate->has_value());
   data_.SetState(*state);
   if (absl::Status status = members_.Load(*store_); !status.ok()) return status;
+  node_.set_misplaced(members_.IsInForeignCluster());
   if (absl::Status status = LoadRecords(); !status.ok()) return status;
   return data_.Load();
 }
@@ -508,6 +509,7 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   writer_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
   const uint64_t taken_before = peers()[index].report().version_vector.At(me());
+  if (members_.IsStrangerTo(answer)) node_.AdoptClusterId(ClusterId::FromFinal(cluster_id().value));
   const bool is_accepted = members_.AcceptAnswer(index, answer);
   node_.set_misplaced(members_.IsInForeignCluster());
   if (!is_accepted) return;
