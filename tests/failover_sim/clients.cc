@@ -64,6 +64,7 @@ void Clients::Send(Client* client) {
   const auto on_reply = [this, client, call](std::optional<std::string> reply) {
     run_->Log("client gets for #", call->id, ": ", reply.value_or("an error"));
     call->reply = std::move(reply);
+    call->is_reply_late = !run_->KeepsPromises();
     if (call->reply) {
       for (const oracle::WriteId id : call->recorded_writes) cluster_->oracle.Acknowledge(id);
     }

@@ -58,6 +58,7 @@ struct Call {
   uint64_t id = 0;
   std::vector<Command> commands;
   std::optional<std::string> reply;  // As the client has received it. Unset after an error, too.
+  bool is_reply_late = false;        // It has arrived after the end of the promises.
   KeySet keys = {};                  // That it has used.
   Timestamp write = {};              // Set by its commit.
   uint64_t arrived_ms = 0;           // At the latest node on its way.

@@ -67,18 +67,21 @@ std::string History::FindContradiction(StaleCalls stale_calls) const {
   for (const Execution& execution : executions_) {
     const Call& call = *execution.call;
     const bool writes = execution.write.counter != 0;
+    // Suppose that A serves alone and loses its disk, which ends the promises. B then acknowledges a write
+    // from before A's claim, which A never had.
+    const bool has_reply = call.reply && !call.is_reply_late;
     const bool is_barred = call.is_stale && stale_calls == StaleCalls::kHaveNoEffect;
     std::vector<Possibility> next;
     std::string expected = "none";
     for (Possibility& possibility : possibilities) {
-      if (!call.reply) {
+      if (!has_reply) {
         next.push_back(possibility);
         if (!writes) continue;
         next.back().ended.insert(execution.tenure);
       }
       if (writes && (is_barred || possibility.ended.contains(execution.tenure))) continue;
       expected = possibility.model.Execute(call, execution.unix_ms);
-      if (!call.reply || expected == *call.reply) next.push_back(std::move(possibility));
+      if (!has_reply || expected == *call.reply) next.push_back(std::move(possibility));
     }
     if (next.empty())
       return absl::StrCat(ToText(call), " got the reply ", *call.reply, " instead of ", expected);

@@ -141,7 +141,9 @@ absl::Status Failover::Force() {
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
   stepped_ms_ = alive_ms_ = now_ms;
-  detector_.Update(now_ms);
+  // A replica follows until it may claim. Otherwise a primary that keeps falling silent for just over the
+  // timeout would never be replaced, but the replica would close its connections each time.
+  detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
   state_.service_level = service_level;
   if (replica_->IsIncarnationDecided()) Decide();
   UpdateInSync();
@@ -196,9 +198,10 @@ void Failover::ConfigureReplica() {
   }
 }
 
-// A new role takes its first step at once.
+// A peer that has just started does not know yet whether its disk is the one that was in sync, so its claims
+// wait. A new role takes its first step at once.
 void Failover::Decide() {
-  if (const Contact* const peer = detector_.peer()) {
+  if (const Contact* const peer = detector_.peer(); peer != nullptr && peer->origin().incarnation != 0) {
     SettleUnconfirmed(*peer);
     RaiseFence(peer->state().fence, peer->state().claims);
   }

@@ -1,5 +1,5 @@
-// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real, and has no witness; the test
-// speaks for B.
+// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real, and has no witness; the
+// test speaks for B.
 #include "services/kv/core/failover/failover.h"
 
 #include <memory>
@@ -31,12 +31,14 @@ class FailoverTest : public ::testing::Test {
 
   // Starts A's state machine from what it has stored.
   void Open() {
-    cluster_.Run(kA, [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
+    cluster_.Run(kA,
+                 [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
   }
 
   void Replicate(uint64_t duration_ms) {
     for (int round = 0; round < 20; ++round) {
-      for (const testing::Packet& packet : std::exchange(cluster_.wire(), {})) cluster_.Receive(packet.to, {packet});
+      for (const testing::Packet& packet : std::exchange(cluster_.wire(), {}))
+        cluster_.Receive(packet.to, {packet});
       cluster_.Advance(duration_ms / 20);
       for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) cluster_.RunUntilIdle(node);
     }
@@ -77,7 +79,9 @@ class FailoverTest : public ::testing::Test {
     }
   }
   // Returns the time until A is the primary, but at most two minutes.
-  uint64_t MsUntilPrimary(const std::function<std::optional<Heartbeat>()>& heard = [] { return std::nullopt; }) {
+  uint64_t MsUntilPrimary(const std::function<std::optional<Heartbeat>()>& heard = [] {
+    return std::nullopt;
+  }) {
     const uint64_t began_ms = cluster_.now_ms();
     while (a_->state().role != Role::kPrimary && cluster_.now_ms() < began_ms + 120'000) {
       cluster_.Advance(kTimes.heartbeat_ms());
@@ -176,6 +180,11 @@ TEST_F(FailoverTest, DroppedReplicaGrantsItselfNoClaimWhileItHearsItsPrimary) {
 TEST_F(FailoverTest, ClaimOfTheInSyncReplicaUndoesTheUnconfirmedWrite) {
   WriteAsPrimary();
   Open();
+  // B has restarted, too, and decides on its incarnation after its first heartbeat.
+  Heartbeat undecided = ClaimOf(OriginOf(kB));
+  undecided.sender.incarnation = 0;
+  undecided.state.role = Role::kWaiting;
+  Step(undecided);
   cluster_.Advance(1);
   Step(ClaimOf(OriginOf(kB)));
   EXPECT_EQ(a_->status().undone_keys, 1u);
@@ -311,8 +320,8 @@ TEST_F(FailoverTest, ReplicaWaitsForTheLongerOfItsOwnTimeoutAndThePresentOneOfIt
     }
     return cluster_.now_ms() - began_ms;
   };
-  EXPECT_NEAR(silence_until_election(10'000), 10'000, 100);
-  EXPECT_NEAR(silence_until_election(1000), 2000, 100);
+  EXPECT_NEAR(silence_until_election(10'000), 10'000 + kTimes.head_start_ms(), 100);
+  EXPECT_NEAR(silence_until_election(1000), 2000 + kTimes.head_start_ms(), 100);
 }
 
 class ThreeMembersTest : public FailoverTest {

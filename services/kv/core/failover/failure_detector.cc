@@ -58,7 +58,7 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
   return is_new || (!was_reached && contact_.reached_ms);
 }
 
-void FailureDetector::Update(uint64_t now_ms) {
+void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   const uint64_t step_ms = now_ms - std::min(now_ms, updated_ms_.value_or(now_ms));
   running_ms_ += std::min(step_ms, options_.step_max_ms());
   updated_ms_ = now_ms;
@@ -67,7 +67,8 @@ void FailureDetector::Update(uint64_t now_ms) {
   contact_.is_new = false;
   const uint64_t boot_id = is_member ? replica_.peers()[contact_.index].report().boot_id : 0;
   const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id);
-  is_reached_ = contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_;
+  is_reached_ =
+      contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
 }
 

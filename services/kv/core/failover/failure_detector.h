@@ -47,7 +47,8 @@ class FailureDetector {
   bool Receive(Heartbeat heartbeat);
   // Advances the running time, and decides whether the peer is reached. Call it after Receive, before the
   // rest.
-  void Update(uint64_t now_ms);
+  // grace_ms: extends the timeout.
+  void Update(uint64_t now_ms, uint64_t grace_ms);
 
   uint64_t now_ms() const { return updated_ms_.value_or(0); }
   uint64_t running_ms() const { return running_ms_; }

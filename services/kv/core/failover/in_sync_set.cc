@@ -182,18 +182,17 @@ void InSyncSet::Drop() {
   follower_.lag = LagMeter();
 }
 
+// The limit outlasts a broken connection, which is common on an overloaded link.
 bool InSyncSet::AreRepliesHeldBack() {
+  if (state() != State::kOut || IsPeerClose()) follower_.throttle = Throttle();
   const Contact* const contact = ContactOfFollower();
-  const OutgoingLink* const link = contact == nullptr ? nullptr : &replica_.peers()[contact->index].link();
-  if (link == nullptr || !link->IsReplicating() || state() != State::kOut || IsPeerClose()) {
-    follower_.throttle = Throttle();
-    return false;
-  }
-  return !follower_.throttle.Update(
-      detector_.running_ms(),
-      {.written_bytes = replica_.written_bytes(),
-       .delivered_bytes = link->window().acknowledged_bytes(),
-       .is_link_busy = link->window().bytes() >= replica_.options().window_bytes / 2});
+  if (contact == nullptr) return false;
+  const OutgoingLink& link = replica_.peers()[contact->index].link();
+  const Throttle::Traffic traffic = {
+      .written_bytes = replica_.written_bytes(),
+      .delivered_bytes = link.window().acknowledged_bytes(),
+      .is_link_busy = link.window().bytes() >= replica_.options().window_bytes / 2};
+  return link.IsReplicating() && !follower_.throttle.Update(detector_.running_ms(), traffic);
 }
 
 uint64_t InSyncSet::LeaseEndsMs() const {
