@@ -9,10 +9,10 @@
 # --minutes M repeats runs with other seeds and settings. A failed run prints the command that repeats it and keeps
 # its history in chaos-out/, or in the file given with --history. Exit status 0: all runs passed.
 #
-# --long is one continuous run of three nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
+# --long is one continuous run of two nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
 # over gRPC and at the Redis primary, where scripts also work on a queue and on a hash of a million fields. The run
-# fails if a write is lost, or if memory or disk usage does not level off. With --witness, the third node is the witness
-# of the other two, and no id may be given twice.
+# fails if a write is lost, or if memory or disk usage does not level off. With --witness, a third node is their
+# witness, and no id may be given twice.
 # It tests the archive that ./run package builds, or FILE. A failed run keeps the nodes' logs and data in chaos-out/.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
