@@ -327,13 +327,13 @@ class WithoutWitnessTest(DamageTest):
         a, b = self.start_cluster()
         self.write_later(a)
         client = self.connect(a)
-        client.call("PING")
+        client.call("SET", "confirmed", 1)
         a.post("lamppost.kv.v1.AdminService/SetLinkFault", fault={"to": "B", "cut": True})
         client.send(b"MULTI\r\nRPUSH jobs unconfirmed\r\nSET orders 3\r\nEXEC\r\n")
         wait_for("A to store the write", lambda: a.own_value("orders") == "3")
         a.kill()
         wait_until_in_sync(b)
-        (a.data / "CURRENT").unlink()
+        damage_value(a, "old100", files="*.log")
         with self.healing(a, b):
             a.start()
         wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
@@ -342,7 +342,7 @@ class WithoutWitnessTest(DamageTest):
             keys, doubtful = ({line["key"] for line in lines_of(a.folder / (name + suffix))}
                               for suffix in ("", ".doubtful"))
             self.assertLessEqual({"jobs", "orders"}, doubtful - keys)
-            self.assertEqual("old000" in keys, name == "all")
+            self.assertEqual("confirmed" in keys, name == "all")
 
 
 class WithWitnessTest(DamageTest):
