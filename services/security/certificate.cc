@@ -73,7 +73,8 @@ using BioPtr = std::unique_ptr<BIO, Freer<BIO_free>>;
 using VerificationPtr = std::unique_ptr<X509_STORE_CTX, Freer<X509_STORE_CTX_free>>;
 using NamesPtr = std::unique_ptr<GENERAL_NAMES, Freer<GENERAL_NAMES_free>>;
 
-constexpr size_t kChainMax = 8;  // The longest chain of certificates up to an authority.
+// A shared witness presents a certificate for each of its 32 secrets, and gRPC repeats the first one.
+constexpr size_t kChainMax = 33;
 
 absl::Status BadCertificate(absl::string_view what) {
   return InvalidInput(reasons::kBadCertificate, what);
@@ -86,6 +87,27 @@ absl::Status Refused(absl::string_view why) {
 
 absl::Status WithoutIdentity(absl::string_view why) {
   return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateWithoutIdentity, why);
+}
+
+// The handshake proves only the key of the first certificate, and PeerIdentity reads its identity. So another
+// certificate can stand in for it only if both are the same.
+bool IsCopy(X509* other, X509* first) {
+  if (EVP_PKEY_eq(X509_get0_pubkey(other), X509_get0_pubkey(first)) != 1) return false;
+  const absl::StatusOr<Identity> identity = IdentityOf(other);
+  return identity.ok() && identity == IdentityOf(first);
+}
+
+// Returns the first certificate, or its copy from an authority in the store; see IssueCertificate.
+X509* ChooseCopy(const std::vector<CertificatePtr>& certificates, X509_STORE* store) {
+  X509* const first = certificates[0].get();
+  const VerificationPtr lookup(X509_STORE_CTX_new());
+  if (X509_STORE_CTX_init(lookup.get(), store, nullptr, nullptr) != 1) return first;
+  for (const CertificatePtr& each : certificates) {
+    const std::unique_ptr<X509_OBJECT, Freer<X509_OBJECT_free>> issuer(
+        X509_STORE_CTX_get_obj_by_subject(lookup.get(), X509_LU_X509, X509_get_issuer_name(each.get())));
+    if (issuer != nullptr && IsCopy(each.get(), first)) return each.get();
+  }
+  return first;
 }
 
 }  // namespace
@@ -154,7 +176,7 @@ absl::StatusOr<Authorities::Verified> Authorities::Verify(absl::string_view chai
                                                           absl::Time presented_at) const {
   const absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(chain, kChainMax);
   if (!certificates.ok()) return Refused(certificates.status().message());
-  X509* const leaf = (*certificates)[0].get();
+  X509* const leaf = ChooseCopy(*certificates, store_.get());
   const std::unique_ptr<STACK_OF(X509), void (*)(STACK_OF(X509)*)> others(
       sk_X509_new_null(), [](STACK_OF(X509) * stack) { sk_X509_free(stack); });
   for (size_t i = 1; i < certificates->size(); ++i) sk_X509_push(others.get(), (*certificates)[i].get());
@@ -275,7 +297,7 @@ CertificatePtr Begin(EVP_PKEY* key, absl::string_view name, const Validity& vali
 }
 
 // A verifier looks an issuer up by its name, so two keys must not share one. The length of the chain has no
-// limit, because authorities sign each other.
+// limit, because a witness signs the authority of its cluster.
 CertificatePtr BeginLastingAuthority(EVP_PKEY* key) {
   constexpr size_t kNameHashBytes = 8;
   // RFC 5280 reserves the last second of the year 9999 for certificates without an end.

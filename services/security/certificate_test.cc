@@ -125,7 +125,7 @@ TEST(CertificateTest, RejectsAChainThatIsTooLong) {
   const KeyPair authority = Authority();
   const KeyPair node = *Make(authority, "lamppost://node/A");
   std::string chain = node.certificate;
-  for (int i = 1; i < 8; ++i) chain += authority.certificate;
+  for (int i = 1; i < 33; ++i) chain += authority.certificate;
   EXPECT_TRUE(Verify(authority, {chain, node.key}).ok());
   // Nothing after the limit is parsed, so it may be invalid.
   const auto longer =

@@ -2,7 +2,7 @@
 //
 // | file           | contents                                                            |
 // |----------------|---------------------------------------------------------------------|
-// | server.pem     | the certificate, its chain and its key, which thus change together  |
+// | server.pem     | the certificate, its copies and its key, which thus change together |
 // | ca.crt         | the authorities of all callers and peers                            |
 // | witness-ca.crt | for a node: the authorities that it trusts when it calls a witness  |
 // | admin.token    | the admin token of the first secret                                 |

@@ -7,6 +7,7 @@
 #include <openssl/kdf.h>
 #include <openssl/obj_mac.h>
 #include <openssl/param_build.h>
+#include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/sha.h>
 
@@ -93,6 +94,23 @@ std::string Checksum(absl::string_view prefix, absl::string_view payload) {
 
 absl::Status BadSecret(absl::string_view why) {
   return InvalidInput(reasons::kTlsFileUnusable, why);
+}
+
+// Returns a copy of the certificate (PEM) with another issuer.
+absl::StatusOr<std::string> SignCopy(const std::string& certificate, EVP_PKEY* signer) {
+  const absl::StatusOr<std::string> authority = CertifyAuthority(signer, signer);
+  if (!authority.ok()) return authority.status();
+  const auto parsed = ParseCertificates(certificate + *authority);
+  if (!parsed.ok()) return parsed.status();
+  X509* const copy = parsed->front().get();
+  X509_EXTENSION_free(X509_delete_ext(copy, X509_get_ext_by_NID(copy, NID_authority_key_identifier, -1)));
+  const std::unique_ptr<BIO, Freer<BIO_free>> text(BIO_new(BIO_s_mem()));
+  LAMPPOST_CHECK(X509_set_issuer_name(copy, X509_get_subject_name(parsed->back().get())) == 1 &&
+                     X509_sign(copy, signer, EVP_sha256()) != 0 && PEM_write_bio_X509(text.get(), copy) == 1,
+                 "OpenSSL cannot sign a certificate");
+  char* pem = nullptr;
+  const long bytes = BIO_get_mem_data(text.get(), &pem);
+  return std::string(pem, static_cast<size_t>(bytes));
 }
 
 }  // namespace
@@ -236,17 +254,18 @@ absl::StatusOr<std::string> AuthoritiesOf(const Secrets& secrets) {
 
 absl::StatusOr<std::string> IssueCertificate(const Secrets& secrets, const CertificateRequest& request) {
   const std::vector<SecretKeys> keys(secrets.begin(), secrets.end());
-  EVP_PKEY* const issuer = keys[0].authority();
+  EVP_PKEY* const issuer = keys.back().authority();
   const absl::StatusOr<std::string> authority = CertifyAuthority(issuer, issuer);
   if (!authority.ok()) return authority.status();
   absl::StatusOr<KeyPair> own = MakeCertificate({*authority, PemOfKey(issuer)}, request);
   if (!own.ok()) return own.status();
-  for (size_t i = 1; i < keys.size(); ++i) {
-    const absl::StatusOr<std::string> link = CertifyAuthority(keys[i - 1].authority(), keys[i].authority());
-    if (!link.ok()) return link.status();
-    own->certificate += *link;
+  std::string copies;
+  for (size_t i = 0; i + 1 < keys.size(); ++i) {
+    const absl::StatusOr<std::string> copy = SignCopy(own->certificate, keys[i].authority());
+    if (!copy.ok()) return copy.status();
+    copies += *copy;
   }
-  return own->certificate + own->key;
+  return own->certificate + copies + own->key;
 }
 
 }  // namespace lamppost::security

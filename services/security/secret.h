@@ -59,9 +59,8 @@ class Secret {
   std::string cluster_key_;  // For a witness: the public key of the cluster's authority.
 };
 
-// The lines of a secret file: at least one, and all of one kind. The first secret issues certificates, and
-// all are trusted. A file has two lines while its secret is replaced, and a shared witness has lines for each
-// cluster.
+// The lines of a secret file: at least one, and all of one kind. All are trusted. A file has two lines while
+// its secret is replaced, the new one first. A shared witness has lines for each cluster.
 using Secrets = std::vector<Secret>;
 
 inline constexpr size_t kClusterSecretsMax = 4;
@@ -81,9 +80,11 @@ Secrets ForWitness(const Secrets& secrets);
 // are interchangeable. INTERNAL if OpenSSL fails.
 absl::StatusOr<std::string> AuthoritiesOf(const Secrets& secrets);
 
-// Returns a new certificate, its chain and its new key, as one PEM text. The authority of each secret signs
-// that of the previous one, so a peer accepts the certificate if it has any of the secrets. Errors as for
-// MakeCertificate.
+// Returns a new certificate of the last secret's authority, a copy from each other authority, and the new
+// key, as one PEM text. Ordinary TLS clients see only the first certificate. Authorities::Verify also accepts
+// a copy, so two servers need only one common secret. Errors as for MakeCertificate.
+//
+// No authority signs another one. Whoever saved that signature could use a secret after its removal.
 absl::StatusOr<std::string> IssueCertificate(const Secrets& secrets, const CertificateRequest& request);
 
 }  // namespace lamppost::security

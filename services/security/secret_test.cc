@@ -88,6 +88,29 @@ TEST(SecretTest, ServersAcceptEachOtherIfTheyShareASecret) {
   }
 }
 
+TEST(SecretTest, NothingThatAServerHasShownHelpsARemovedSecret) {
+  const Secret stolen = NewSecret(), current = NewSecret();
+  const absl::Time now = absl::Now();
+  const CertificateRequest request = {{Identity::Kind::kNode, "A"}, {}, {now, now + absl::Hours(1)}};
+  const Authorities authorities = Authorities::Parse(AuthoritiesOf({current}).value()).value();
+  const std::string forged = IssueCertificate({stolen}, request).value();
+  for (const Secrets& file : {Secrets{stolen, current}, Secrets{current, stolen}}) {
+    const std::string shown = IssueCertificate(file, request).value();
+    EXPECT_TRUE(authorities.Verify(shown, now).ok());
+    EXPECT_FALSE(authorities.Verify(forged + shown, now).ok());
+  }
+}
+
+TEST(SecretTest, ACopyMustHaveTheIdentityOfTheFirstCertificate) {
+  const Secret secret = NewSecret();
+  const absl::Time now = absl::Now();
+  const std::string own =
+      IssueCertificate({secret}, {{Identity::Kind::kNode, "A"}, {}, {now, now + absl::Hours(1)}}).value();
+  const KeyPtr key = ParseKey(own);
+  const Authorities authorities = Authorities::Parse(AuthoritiesOf({secret}).value()).value();
+  EXPECT_FALSE(authorities.Verify(CertifyAuthority(key.get(), key.get()).value() + own, now).ok());
+}
+
 TEST(SecretTest, TheAuthorityNeverExpires) {
   const Secret a = NewSecret(), b = NewSecret();
   for (const int64_t year : {1971, 9000})

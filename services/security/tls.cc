@@ -205,6 +205,70 @@ class FunctionServerVerifier : public ExternalCertificateVerifier {
   void Cancel(TlsCustomVerificationCheckRequest*) override {}
 };
 
+// Verifies a server with a secret. gRPC would ignore the copies of its certificate; see IssueCertificate.
+class CopyVerifier : public ExternalCertificateVerifier {
+ public:
+  // Both are files of authorities. They differ if the server is a witness.
+  CopyVerifier(std::string trusted, std::string of_cluster)
+      : trusted_(std::move(trusted)), of_cluster_(std::move(of_cluster)) {}
+
+  bool Verify(TlsCustomVerificationCheckRequest* request, std::function<void(grpc::Status)>,
+              grpc::Status* status) override {
+    const grpc::string_ref chain = request->peer_cert_full_chain();
+    const absl::Status refusal = Check(absl::string_view(chain.data(), chain.size()));
+    if (refusal.ok()) return true;
+    // Callers recognize a failed handshake by the word SSL, as in gRPC's own messages.
+    const std::string error =
+        absl::StrCat("SSL certificate verify failed (", ErrorReason(refusal), "): ", refusal.message());
+    const std::string server(request->target_name().data(), request->target_name().size());
+    if (log_.Judge(server, refusal, absl::Now()) == RefusalLog::Verdict::kLog) {
+      Log(LogLevel::kWarn, "a TLS handshake failed; not logged again for an hour",
+          {{"server", server}, {"error", error}});
+    }
+    *status = grpc::Status(grpc::StatusCode::UNAUTHENTICATED, error);
+    return true;
+  }
+  void Cancel(TlsCustomVerificationCheckRequest*) override {}
+
+ private:
+  absl::Status Check(absl::string_view chain) const {
+    if (trusted_ != of_cluster_ && VerifyWith(of_cluster_, chain).ok()) {
+      return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateOfAnother,
+                       "the witness has the cluster's secret");
+    }
+    return VerifyWith(trusted_, chain);
+  }
+
+  static absl::Status VerifyWith(const std::string& path, absl::string_view chain) {
+    const absl::StatusOr<std::string> pem = ReadTextFile(path);
+    if (!pem.ok()) return pem.status();
+    const absl::StatusOr<Authorities> authorities = Authorities::Parse(*pem);
+    return authorities.ok() ? authorities->Verify(chain, absl::Now()).status() : authorities.status();
+  }
+
+  const std::string trusted_;
+  const std::string of_cluster_;
+  RefusalLog log_;
+};
+
+// trusted: the file of the authorities that may sign the server's certificate.
+std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(const TlsFiles& files,
+                                                              const std::string& trusted) {
+  TlsChannelCredentialsOptions options;
+  options.set_certificate_provider(Watch({files.certificate, files.key, trusted, ""}));
+  options.watch_identity_key_cert_pairs();
+  options.watch_root_certs();
+  options.set_check_call_host(false);
+  if (files.secret.empty()) {
+    options.set_certificate_verifier(std::make_shared<grpc::experimental::NoOpCertificateVerifier>());
+  } else {
+    options.set_verify_server_certs(false);
+    options.set_certificate_verifier(
+        ExternalCertificateVerifier::Create<CopyVerifier>(trusted, files.authorities));
+  }
+  return grpc::experimental::TlsCredentials(options);
+}
+
 }  // namespace
 
 std::shared_ptr<grpc::ServerCredentials> MakeServerCredentials(const TlsFiles& files) {
@@ -215,18 +279,12 @@ std::shared_ptr<grpc::ServerCredentials> MakeServerCredentials(const TlsFiles& f
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files) {
-  TlsChannelCredentialsOptions options;
-  options.set_certificate_provider(Watch(files));
-  options.watch_identity_key_cert_pairs();
-  options.watch_root_certs();
-  options.set_check_call_host(false);
-  options.set_certificate_verifier(std::make_shared<grpc::experimental::NoOpCertificateVerifier>());
-  return grpc::experimental::TlsCredentials(options);
+  return MakeNodeCredentials(files, files.authorities);
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files) {
-  if (!files.witness_authorities.empty()) files.authorities = files.witness_authorities;
-  return MakePeerCredentials(files);
+  return MakeNodeCredentials(
+      files, files.witness_authorities.empty() ? files.authorities : files.witness_authorities);
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakeClientCredentials(const ClientMaterial& material,

@@ -56,18 +56,19 @@ class WitnessTest(unittest.TestCase):
 
     def test_secret_is_replaced_without_a_restart_or_a_lost_write(self):
         pair = self.pair
-        create, add, remove = blocks_of("two-hosts", "Replace the secret")
+        create, add, check, remove = blocks_of("two-hosts", "Replace the secret")
         token = "cat /run/lamppost/kv-?/tls/admin.token"
         process = "systemctl show -P MainPID 'lamppost-kv@*'"
         processes = [pair.host(node).run(process) for node in "ABW"]
         old_tokens = {node: pair.host(node).run(token) for node in "ABW"}
         pair.perform(create)
-        for node, name in ("B", "new.secret"), ("W", "witness.secret"):
-            pair.host(node).copy_in(f"{pair.host('A').directory}/root/{name}", "/root/new.secret")
+        for node, path in ("B", "/root/nodes.secret"), ("W", "/root/witness.secret"):
+            pair.host(node).copy_in(f"{pair.host('A').directory}{path}", path)
         self.assertEqual(pair.redis("B", "INCR replaced"), ["1"])
         pair.perform(add)
         for node in "ABW":
             hosts.wait_for(f"the new token at {node}", lambda: pair.host(node).run(token) != old_tokens[node])
+        pair.perform(check)
         self.assertEqual(pair.redis("B", "INCR replaced"), ["2"])
         pair.perform(remove)
         for node in "ABW":

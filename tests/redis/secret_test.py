@@ -11,6 +11,7 @@ import shutil
 import ssl
 import subprocess
 import threading
+import time
 
 from tests.redis import tunnel_test
 from tests.redis.resp import Connection
@@ -163,6 +164,8 @@ class YearsTest(SecretPairTest):
 
 
 class ReplacementTest(SecretPairTest):
+    open_tunnel = tunnel_test.ClusterTest.open_tunnel
+
     def replace(self, server, secrets):
         """Returns when new connections to the server get a certificate of these secrets."""
         def certificate():
@@ -189,9 +192,10 @@ class ReplacementTest(SecretPairTest):
                     self.replace(server, secrets)
                     wait_for_writes()
                     # A new client of the replica needs a new tunnel.
-                    for trusted in secrets.splitlines() if server is self.replica else []:
-                        client = self.log_in(self.replica, tls_context(derive("authority", trusted)))
-                        self.assertEqual(client.call("EXISTS", "key/A/0"), 1)
+                    client = self.log_in(self.replica, tls_context(derive("authority", new + old)))
+                    self.assertEqual(client.call("EXISTS", "key/A/0"), 1)
+                if secrets != new:
+                    self.log_in(self.replica, tls_context(derive("authority", old)))
         self.assert_has_all_writes()
 
         for server in self.servers:
@@ -200,9 +204,53 @@ class ReplacementTest(SecretPairTest):
             self.assertIn("CERTIFICATE_REFUSED", attempt(server, *trust, *certificate, "get", "k"))
             self.assertIn("TOKEN_UNKNOWN", attempt(server, *trust, "--token-file", stolen / "admin.token", "get", "k"))
 
+    def test_recorded_certificates_do_not_help_a_removed_secret(self):
+        def shown_by(server):
+            return (server.data / "tls/server.pem").read_text().partition("-----BEGIN PRIVATE KEY")[0]
+
+        self.start_servers()
+        old, new = self.secret, new_secret()
+        pair = (shutil.copy(self.replica.data / "tls/server.pem", self.folder()),) * 2
+        for secrets in old + new, new + old, new:
+            for server in self.servers:
+                self.replace(server, secrets)
+            with open(pair[0], "a") as chain:
+                chain.write(shown_by(self.replica))
+        self.wait_for_protection()
+
+        authority = derive("authority", new)
+        for server in self.servers:
+            self.assertIn("CERTIFICATE_REFUSED", attempt(server, *local_files(server)[:2], "--tls-cert", pair[0],
+                                                         "--tls-key", pair[1], "get", "k"))
+        for node in self.nodes:
+            self.assert_error(self.connect(node, tls_context(authority, pair)).call("GET", "k"), "NOAUTH")
+        preamble = tunnel_test.preamble(self.replica.id, self.primary.id, certificates=shown_by(self.replica))
+        self.assertIsNone(self.open_tunnel(self.primary, preamble, tls_context(authority, pair, ["lamppost-tunnel"])))
+        # Nor can the thief pose as a server, even before a client that knows nothing of Lamppost.
+        check = subprocess.run(["openssl", "verify", "-CAfile", self.primary.data / "tls/ca.crt", "-untrusted", *pair],
+                               capture_output=True, text=True, check=False)
+        self.assertIn("verification failed", check.stderr)
+
+    def test_health_reports_a_witness_that_is_forgotten_or_has_the_secret_of_the_cluster(self):
+        def wait_for_health(text):
+            with logs_after_failure(*self.servers):
+                wait_for(text, lambda: text in attempt(self.primary, *local_files(self.primary), "health"))
+
+        self.start_servers()
+        started, new = time.monotonic(), new_secret()
+        for secrets in new + self.secret, new:
+            for node in self.nodes:
+                self.replace(node, secrets)
+        wait_for_health("fails the TLS handshake")
+        self.assertLess(time.monotonic() - started, 50, "after a minute, every connection to the witness ends anyway")
+        (self.witness.folder / "secret").write_text(new)
+        wait_for_health("has the cluster's secret")
+        self.replace(self.witness, new)
+        wait_for_health("Served and safe")
+
     def test_a_shared_witness_serves_each_cluster_that_it_has_a_line_for(self):
         self.start_servers()
-        self.replace(self.witness, "".join(new_secret() for _ in range(31)) + self.secret)
+        self.replace(self.witness, self.secret + "".join(new_secret() for _ in range(31)))
         self.written = 0
         self.assert_has_all_writes()
 

@@ -46,7 +46,10 @@ enum class Patience { kNone, kWaitForStart };
 
 absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security::Secret& secret,
                                           Patience patience) {
-  const absl::StatusOr<std::string> authorities = security::AuthoritiesOf({secret});
+  // A server with several secrets shows clients the certificate of the last one.
+  security::Secrets trusted = security::ReadSecretFile(kSecretPath).value_or(security::Secrets());
+  trusted.push_back(secret);
+  const absl::StatusOr<std::string> authorities = security::AuthoritiesOf(trusted);
   if (!authorities.ok()) return authorities.status();
   security::ClientMaterial material;
   material.authorities = *authorities;

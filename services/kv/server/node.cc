@@ -529,6 +529,7 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   options.call_ms = settings_.failover->witness_write_ms();
   options.credentials = std::move(credentials);
   if (tls_ != nullptr) options.gate = tls_->gate();
+  options.authorities_file = settings_.tls.authorities;
   options.on_answer = [this](const WitnessAnswer& answer) {
     driver_->PostToFailover([answer](Failover* failover) { failover->Receive(answer); }).IgnoreError();
   };

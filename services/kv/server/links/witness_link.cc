@@ -36,6 +36,12 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
         "); give it the output of 'lamppost secret witness' or the nodes' authority, and no --peers"));
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
+  if (absl::StrContains(error.message(), reasons::kCertificateOfAnother)) {
+    return Unfit(
+        "has the cluster's secret, which gives its host full access; replace the secret, and give the "
+        "witness only "
+        "the output of 'lamppost secret witness'");
+  }
   // The name of a host can contain "ssl", too.
   if (!CauseOfUnavailability(error.message()) &&
       absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
@@ -45,6 +51,19 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
     return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
   return Unfit("is not a lamppost-kv; set --redis-witness to the --port of one");
+}
+
+// Returns the keys in a file of certificates, which a renewal leaves as they are. Empty on errors.
+std::string ReadPublicKeys(const std::string& path) {
+  const auto certificates = security::ParseCertificates(security::ReadTextFile(path).value_or(""));
+  if (!certificates.ok()) return "";
+  std::string keys;
+  for (const security::CertificatePtr& certificate : *certificates) {
+    const ASN1_BIT_STRING* const key = X509_get0_pubkey_bitstr(certificate.get());
+    keys.append(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)),
+                static_cast<size_t>(ASN1_STRING_length(key)));
+  }
+  return keys;
 }
 
 std::shared_ptr<grpc::Channel> NewWitnessChannel(const std::string& target,
@@ -217,9 +236,20 @@ void WitnessLink::Send(const WitnessCall& call, WitnessCaller caller, uint64_t n
         {.id = call.id,
          .status = Unfit("is not asked, because this node's certificate has expired; renew it")});
   }
+  FollowAuthorities(now_ms);
   ChooseChannel(has_failed, now_ms);
   call_ = std::make_shared<Call>(this, call.id, std::move(caller));
   call_->Begin(call, call_);
+}
+
+// Only a handshake verifies the witness, so other authorities need a new connection.
+void WitnessLink::FollowAuthorities(uint64_t now_ms) {
+  if (options_.gate == nullptr || options_.gate->policy_number() == policy_number_) return;
+  policy_number_ = options_.gate->policy_number();
+  const std::string previous = std::exchange(authority_keys_, ReadPublicKeys(options_.authorities_file));
+  if (authority_keys_ == previous || channel_ == nullptr) return;
+  reconnect_ms_ = now_ms;
+  reloaded_ms_ = now_ms + kReloadMsMax;
 }
 
 // After a failure, the next address of the name gets its turn. Until the name is resolved, gRPC tries that.
@@ -229,11 +259,11 @@ void WitnessLink::ChooseChannel(bool has_failed, uint64_t now_ms) {
       resolver_.targets().value_or(std::vector{options_.address.Target()});
   auto target = std::ranges::find(targets, target_);
   const bool is_current = target != targets.end();
-  if (channel_ != nullptr && is_current && !has_failed && now_ms < connected_ms_ + kConnectionMsMax) return;
+  if (channel_ != nullptr && is_current && !has_failed && now_ms < reconnect_ms_) return;
   if (is_current && has_failed) ++target;
   target_ = target == targets.end() ? targets.front() : *target;
   channel_ = NewWitnessChannel(target_, options_);
-  connected_ms_ = now_ms;
+  reconnect_ms_ = now_ms < reloaded_ms_ ? reloaded_ms_ : now_ms + kConnectionMsMax;
 }
 
 }  // namespace lamppost::kv

@@ -50,6 +50,7 @@ struct WitnessLinkOptions {
   // Both are null for plain text. The gate must outlive the link.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
   const security::Gate* gate = nullptr;
+  std::string authorities_file;  // The node's own. The link reads it when the gate's policy has changed.
   // Called once for each call, on any thread. Must not block.
   std::function<void(WitnessAnswer)> on_answer;
 };
@@ -67,7 +68,10 @@ class WitnessLink {
 
   // An open connection would hide that a certificate has expired, until a claim needs a new one.
   static constexpr uint64_t kConnectionMsMax = 60'000;
+  // gRPC reloads changed TLS files by itself, within about a second.
+  static constexpr uint64_t kReloadMsMax = 3'000;
 
+  void FollowAuthorities(uint64_t now_ms);
   void ChooseChannel(bool has_failed, uint64_t now_ms);
 
   const WitnessLinkOptions options_;
@@ -75,7 +79,10 @@ class WitnessLink {
   StreamCount streams_;
   std::shared_ptr<grpc::Channel> channel_;  // Null before the first call.
   std::string target_;                      // Of channel_.
-  uint64_t connected_ms_ = 0;
+  uint64_t reconnect_ms_ = 0;
+  uint64_t policy_number_ = 0;  // Of the gate at the latest call.
+  std::string authority_keys_;  // At that time.
+  uint64_t reloaded_ms_ = 0;    // From then on, a handshake uses these authorities.
   // The latest CauseOfUnavailability in the current series of UNAVAILABLE calls, or null. It keeps the error
   // stable while the addresses of a name take turns, and only some of them give a cause.
   std::atomic<const char*> cause_{nullptr};
