@@ -252,6 +252,13 @@ class ThirdNodeTest(ServerTest):
                     a.cli("member", "add", c.address)
                     wait_until_converged([a, b, c])
 
+    def test_a_peer_that_has_never_answered_leaves_no_room_for_a_member(self):
+        a = self.launch(RedisNode("A", "--peers", "127.0.0.1:1"))
+        c = self.launch(RedisNode("C", "--peers", a.address))
+        wait_for("both to listen", lambda: a.redis_status() and c.redis_status())
+        for address in c.address, "127.0.0.1:2":
+            self.assertRegex(failure_of(a, "member", "add", address), self.BOTH_CHOICES)
+
     def test_a_single_node_gets_its_peer_with_member_add(self):
         a = self.start_node()
         a.call("SET", "x", 1)

@@ -233,18 +233,20 @@ void Failover::SettleUnconfirmed(const Contact& peer) {
   if (peer.state().claims <= state_.claims || have_both_served) return replica_->Confirm(kept);
   is_admitted_ = false;
   if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has served alone"));
-  if (replica_->HasUnconfirmed() && HasAcknowledgedWrites(peer)) report_.LogUndo(replica_->Undo(kept));
+  if (replica_->HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(replica_->Undo(kept));
   replica_->Confirm(UINT64_MAX);
 }
 
-// Suppose that this node has crashed with acknowledged writes still in its undo log, and that its peer has
-// claimed with an old or empty disk. Those writes must merge. A witness grants no such claim, unless an
-// operator forces it. A timer does, so its claim counts only if that incarnation has confirmed this node's
-// writes.
-bool Failover::HasAcknowledgedWrites(const Contact& peer) const {
+// A witness grants a claim only to a node that has all acknowledged writes, and no part of a transaction,
+// unless an operator forces it. A timer grants it to any node. So after a timer's claim, the writes merge if
+// - the peer is not the incarnation that has confirmed this node's writes. Suppose that this node has crashed
+//   with acknowledged writes still in its undo log, and that its peer has started from a backup;
+// - the peer has a part of them from an interrupted catch-up. Half of a transaction would otherwise stay.
+bool Failover::MustUndo(const Contact& peer) const {
   if (witness_ && !peer.state().witness.url.empty())
     return peer.latest.version_vector.NewestIncarnation(record_.writer.node_id) != 0;
-  return state_.epoch.primary == record_.writer && state_.epoch.Includes(peer.origin());
+  return state_.epoch.primary == record_.writer && state_.epoch.Includes(peer.origin()) &&
+         peer.latest.partial_writes.At(record_.writer) == 0;
 }
 
 void Failover::RaiseFence(uint64_t fence, uint64_t claims) {
@@ -274,6 +276,9 @@ bool Failover::HasBetterRankThan(const Contact& peer) const {
 
 // The voter has adopted the fence, so it runs no further commands. Its writes at that moment are all that it
 // has.
+//
+// Suppose that this node's disk is full, and that its healthy peer has voted while it was still starting.
+// This node can never store the voter's writes, so it gives way.
 void Failover::StepAs(Candidate* candidate) {
   const Contact* const peer = detector_.peer();
   const Origin self = replica_->me();
@@ -282,7 +287,11 @@ void Failover::StepAs(Candidate* candidate) {
   if (peer == nullptr || gives_way || !state_.MayStand() || state_.leader != self) return Become<Waiting>({});
   if (!VotesFor(*peer, self) || ReplicaFenceOf(peer->state()) != ReplicaFenceOf(state_)) return;
   if (!candidate->writes_of_voter) candidate->writes_of_voter = peer->latest.version_vector;
-  if (candidate->writes_of_voter->IsCoveredBy(replica_->version_vector())) BecomePrimary(election_reason_);
+  if (candidate->writes_of_voter->IsCoveredBy(replica_->version_vector())) {
+    BecomePrimary(election_reason_);
+  } else if (peer->state().service_level > state_.service_level && !HasBetterRankThan(*peer)) {
+    Become<Waiting>({});
+  }
 }
 
 void Failover::StepAs(Voter*) {
@@ -484,20 +493,22 @@ void Failover::AskWitness(Aim aim) {
 
 // Nothing stops two timers from granting a claim. So the first row that applies decides:
 //
-// | the node                                 | gets its claim                                               |
-// | is the primary, or has no peer           | at once                                                      |
-// | reaches its peer                         | only if it is in sync, and has the vote but not the writes   |
-// | is in sync                               | at once                                                      |
-// | has a peer that answers Syncs            | not in the first timeout, because a heartbeat is on its way  |
-// | has served alone, and has then restarted | at once                                                      |
-// | may lack acknowledged writes             | after wait_ms                                                |
+// | the node                                 | gets its claim                                              |
+// | is the primary, or has no peer           | at once                                                     |
+// | reaches its peer, and lacks the vote     | never                                                       |
+// | is in sync                               | at once                                                     |
+// | has the vote                             | after wait_ms, if it is too full or slow to get the writes  |
+// | has a peer that answers Syncs            | not in the first timeout, because a heartbeat is on its way |
+// | has served alone, and has then restarted | at once                                                     |
+// | may lack acknowledged writes             | after wait_ms                                               |
 bool Failover::DoesTimerGrantClaim() const {
   if (primary() != nullptr || replica_->member_count() == 1) return true;
-  if (const Contact* const peer = detector_.peer())
-    return state_.is_in_sync && state_.role == Role::kCandidate && VotesFor(*peer, replica_->me());
+  const Contact* const peer = detector_.peer();
+  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replica_->me()))) return false;
   if (state_.is_in_sync) return true;
   const uint64_t waited_ms =
       detector_.running_ms() - std::max(leaderless_since_ms_, detector_.busy_ms().value_or(0));
+  if (peer != nullptr) return state_.service_level != ServiceLevel::kNormal && waited_ms >= options_.wait_ms;
   const auto is_answering = [this](const Peer& peer) { return replica_->members().IsAnswering(peer); };
   if (waited_ms < detector_.timeout_ms() && absl::c_any_of(replica_->peers(), is_answering)) return false;
   return HasServedAloneLast() || waited_ms >= options_.wait_ms;
@@ -690,7 +701,8 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
             .sent_ms = sent_ms_,
             .timeout_ms = options_.timeout_ms,
             .state = state_,
-            .version_vector = replica_->confirmable()}};
+            .version_vector = replica_->confirmable(),
+            .partial_writes = replica_->PartiallySyncedOf(replica_->peers()[*index].node_id())}};
   AddEcho(&sent_->heartbeat);
   return sent_;
 }

@@ -133,7 +133,7 @@ class Failover {
   void ConfigureReplica();
   void Decide();
   void SettleUnconfirmed(const Contact& peer);
-  bool HasAcknowledgedWrites(const Contact& peer) const;
+  bool MustUndo(const Contact& peer) const;
   void RaiseFence(uint64_t fence, uint64_t claims);
 
   // Each of these may change the role, which destroys its argument.

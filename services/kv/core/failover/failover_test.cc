@@ -147,6 +147,36 @@ TEST_F(FailoverTest, CandidateThatMayLackWritesWaitsForThoseOfItsVoter) {
   EXPECT_TRUE(absl::StartsWith(a_->status().detail, "Redis clients wait until")) << a_->status().detail;
 }
 
+class FullCandidateTest : public FailoverTest {
+ protected:
+  // A stands while B is starting. B then votes, with a write that A cannot store.
+  void HearVoter(ServiceLevel level_of_b, uint64_t duration_ms) {
+    Proposal proposal;
+    proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
+    cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
+    ElectionState of_b = StateOf(Role::kWaiting, {}, 1);
+    of_b.service_level = ServiceLevel::kUnready;
+    for (uint64_t ms = 0; ms < duration_ms; ms += kTimes.heartbeat_ms()) {
+      cluster_.Advance(kTimes.heartbeat_ms());
+      Step(HeartbeatOfB(of_b), ServiceLevel::kImpaired);
+      if (a_->state().role != Role::kCandidate) continue;
+      of_b = StateOf(Role::kVoter, OriginOf(kA), a_->state().fence);
+      of_b.service_level = level_of_b;
+    }
+  }
+};
+
+TEST_F(FullCandidateTest, GivesWayToAHealthyVoter) {
+  HearVoter(ServiceLevel::kNormal, 1000);
+  EXPECT_EQ(a_->state().fence, 2u);
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+}
+
+TEST_F(FullCandidateTest, ServesAfterTheWaitIfItsVoterIsFullToo) {
+  HearVoter(ServiceLevel::kImpaired, kTimes.wait_ms + 1000);
+  EXPECT_EQ(a_->state().role, Role::kPrimary);
+}
+
 TEST_F(FailoverTest, TimerGrantsAClaimAfterTheWaitAndAtOnceAfterTheNextStart) {
   EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
   Open();
@@ -200,6 +230,18 @@ TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   EXPECT_EQ(a_->status().primary, "B");
   EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
   EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+}
+
+// B has ended its wait in the middle of a catch-up, with half of a transaction.
+TEST_F(FailoverTest, ClaimOfANodeWithAPartOfTheWritesUndoesNothing) {
+  WriteAsPrimary();
+  Open();
+  cluster_.Advance(1);
+  Heartbeat heartbeat = ClaimOf(OriginOf(kB));
+  heartbeat.partial_writes = {{OriginOf(kA), cluster_.replica(kA).version_vector().At(OriginOf(kA))}};
+  Step(heartbeat);
+  EXPECT_EQ(a_->status().primary, "B");
+  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
 }
 
 // B's new disk has counted fewer claims than A, so A learns of the first one only from B's role.

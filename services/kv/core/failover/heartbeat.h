@@ -81,8 +81,9 @@ struct Heartbeat {
   uint64_t lease_ms = 0;
   uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
   ElectionState state;
-  VersionVector version_vector;  // Replica::confirmable.
-  bool is_busy = false;          // The sender is in a long step, so it answers no Syncs and decides nothing.
+  VersionVector version_vector;       // Replica::confirmable.
+  VersionVector partial_writes = {};  // Replica::PartiallySyncedOf the receiver.
+  bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
 };
 
 struct OutgoingHeartbeat {

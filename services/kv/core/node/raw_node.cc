@@ -18,12 +18,12 @@ constexpr uint64_t kShortFlushMs = 5;
 constexpr size_t kBusyWrites = 8;
 
 absl::Status DiskFull(const RawNode::FreeSpace& space) {
-  return MakeRetryableError(
-      absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
-      absl::StrCat("the disk is full: ", space.free_bytes >> 20, " MiB are free, but the node needs ",
-                   space.reserve_bytes >> 20, " MiB in reserve and ", (space.free_bytes - space.spare_bytes) >> 20,
-                   " MiB to compact; delete keys, or enlarge the volume"),
-      1000);
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
+                            absl::StrCat("the disk is full: ", space.free_bytes >> 20,
+                                         " MiB are free, but the node needs ", space.reserve_bytes >> 20,
+                                         " MiB in reserve and ", (space.free_bytes - space.spare_bytes) >> 20,
+                                         " MiB to compact; delete keys, or enlarge the volume"),
+                            1000);
 }
 
 }  // namespace
@@ -222,7 +222,8 @@ absl::Status RawNode::CommitAndFlush() {
 
 // Long steps.
 
-// A step without progress gets as long as a flush. It may be one, because RocksDB syncs when it begins a new log.
+// A step without progress gets as long as a flush. It may be one, because RocksDB syncs when it begins a new
+// log.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
@@ -262,7 +263,8 @@ bool RawNode::MaySkipGroup() {
 
 uint64_t RawNode::NextTimeoutMs() const {
   if (MayRunFirstWaiting()) return 0;
-  const uint64_t failover_ms = failover_ == nullptr || HasDiskStalled() ? UINT64_MAX : failover_->NextTimeoutMs();
+  const uint64_t failover_ms =
+      failover_ == nullptr || HasDiskStalled() ? UINT64_MAX : failover_->NextTimeoutMs();
   const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs(host_.now_us());
   return std::min({replica_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
 }

@@ -1,9 +1,9 @@
-// A whole node without its threads, sockets and clocks. It owns the replica, the fail-over and the pipeline of
-// commits, and decides everything: when a write runs, when output may leave, what a short disk refuses, and
-// whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
+// A whole node without its threads, sockets and clocks. It owns the replica, the fail-over and the pipeline
+// of commits, and decides everything: when a write runs, when output may leave, what a short disk refuses,
+// and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
 //
-// Its *host* only moves bytes and time. The server's Driver, both simulators, the golden cluster and the fuzzer
-// are hosts. Each runs groups:
+// Its *host* only moves bytes and time. The server's Driver, both simulators, the golden cluster and the
+// fuzzer are hosts. Each runs groups:
 //
 //   node.Begin(unix_us);
 //   node.Propose(…); node.Apply(…); …   // Any number of inputs, until IsGroupFull().
@@ -15,9 +15,9 @@
 //     // Report finished flushes with EndFlush, and carry out TakeReady().
 //   } while (node.IsInGroup());
 //
-// Any of these calls may take long, and the host calls KeepAlive meanwhile. Flushes also end between groups, so
-// it calls TakeReady there, too. The first group takes no inputs. After a failed commit or flush, the node must
-// not be used again.
+// Any of these calls may take long, and the host calls KeepAlive meanwhile. Flushes also end between groups,
+// so it calls TakeReady there, too. The first group takes no inputs. After a failed commit or flush, the node
+// must not be used again.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_NODE_RAW_NODE_H_
@@ -94,8 +94,8 @@ class RawNode {
     uint64_t reserve_bytes;
   };
 
-  // The storage must outlive the node. failover: unset if the node has no primary. Errors as for Replica::Open
-  // and Failover::Open.
+  // The storage must outlive the node. failover: unset if the node has no primary. Errors as for
+  // Replica::Open and Failover::Open.
   static absl::StatusOr<std::unique_ptr<RawNode>> Open(ReplicaOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover = {},
                                                        std::string witness_url = "");
@@ -104,8 +104,8 @@ class RawNode {
 
   // A group.
   void Begin(uint64_t unix_us);
-  // Runs the write now if it may, and otherwise in this or a later group. Writes of one kind, undoable or not,
-  // keep their order.
+  // Runs the write now if it may, and otherwise in this or a later group. Writes of one kind, undoable or
+  // not, keep their order.
   void Propose(Write write);
   // Puts an undoable write ahead of all that wait, except that a read-only one needs its share.
   void ProposeFirst(Write write);
@@ -116,7 +116,8 @@ class RawNode {
   Output* Stage();
   // Begins and stages the last group of an orderly shutdown; see Replica::ReleaseClock.
   Output* StageLast();
-  // For UnconfirmedKeys. Call it between Stage and Commit, because reads can see a write once its commit begins.
+  // For UnconfirmedKeys. Call it between Stage and Commit, because reads can see a write once its commit
+  // begins.
   UnconfirmedKeys::Commit StagedCommit() const;
   // As CommitPipeline::Commit. Until on_written, another thread may call KeepAlive and EndFlush.
   absl::Status Commit(const std::function<void()>& on_written = nullptr);
@@ -150,8 +151,8 @@ class RawNode {
   bool MaySkipGroup();
   // How long the next group may wait for inputs.
   uint64_t NextTimeoutMs() const;
-  // Whether new writes should gather for a moment, because a group and its flush take as much processor time as
-  // tens of writes. unanswered: the writes without a reply.
+  // Whether new writes should gather for a moment, because a group and its flush take as much processor time
+  // as tens of writes. unanswered: the writes without a reply.
   bool ShouldGatherWrites(size_t unanswered) const;
 
   Replica* replica() { return replica_.get(); }
@@ -161,7 +162,8 @@ class RawNode {
   // As of the latest Stage.
   NodeState state() const { return state_; }
   bool is_disk_full() const { return is_disk_full_; }
-  // The waiting writes that are not undoable. The others are bounded, because each Redis session has one batch.
+  // The waiting writes that are not undoable. The others are bounded, because each Redis session has one
+  // batch.
   const Backlog& backlog() const { return backlog_; }
 
  private:

@@ -19,7 +19,8 @@ class RawNodeTest : public ::testing::Test {
     options.cluster = "test";
     options.boot_id = 1;
     node_ = RawNode::Open(options, &storage_, FailoverOptions()).value();
-    node_->Start({.now_us = [this] { return now_ms_ * 1000; }, .has_unconfirmed = [this] { return has_unconfirmed_; }});
+    node_->Start({.now_us = [this] { return now_ms_ * 1000; },
+                  .has_unconfirmed = [this] { return has_unconfirmed_; }});
     for (int group = 0; group < 3; ++group) RunGroup({});
   }
 

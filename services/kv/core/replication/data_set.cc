@@ -39,6 +39,8 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   if (undo_log_.forgotten_counter() > state_.final_redis_counter) {
     state_.final_redis_counter = undo_log_.forgotten_counter();
     group_->changes_state = true;
+    // The replies that the peer has not confirmed leave now, and OwedWrites must know that after a crash.
+    if (!may_delay_clean_up) group_->output.urgency = Urgency::kMustBeStable;
   }
   if (has_only_undo_log && !batch->empty() && group_->output.urgency == Urgency::kAsConfigured)
     group_->output.urgency = Urgency::kCleanUp;

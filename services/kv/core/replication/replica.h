@@ -146,6 +146,10 @@ class Replica {
   bool HasWholeEvents(const Origin& origin) const {
     return data_state().received.At(origin) <= version_vector().At(origin);
   }
+  // Returns the latest of these versions for each incarnation of a node that has any.
+  VersionVector PartiallySyncedOf(const std::string& node_id) const {
+    return data_.PartiallySyncedOf(node_id);
+  }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that

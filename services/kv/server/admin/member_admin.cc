@@ -114,21 +114,23 @@ absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
 }
 
 // The Redis fail-over serves two nodes, whichever of them has the mode primary. An entry of --peers that has
-// never answered does not count, because it may be this node's own address.
-absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const NodeIdentity& found) {
+// never answered counts, too, unless it has the address of the new node.
+absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const NodeIdentity& found,
+                                const std::string& address) {
   bool has_peer = false;
   std::string with_primary = found.has_primary_mode ? found.node_id : "";
   for (const Peer& peer : replica.peers()) {
-    if (peer.is_retired() || peer.node_id().empty()) continue;
+    if (peer.is_retired() || peer.address() == address) continue;
     has_peer = true;
     if (peer.has_answered() && peer.report().fence != 0) with_primary = peer.node_id();
   }
   if (driver.route().status()) with_primary = replica.me().node_id;
   if (!has_peer || with_primary.empty()) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                   absl::StrCat("cannot add ", found.node_id, ": ", with_primary,
-                                " has the Redis fail-over, which serves one or two nodes; remove a member "
-                                "first, or give every node --redis-mode independent"));
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+      absl::StrCat("cannot add ", found.node_id.empty() ? address : found.node_id, ": ", with_primary,
+                   " has the Redis fail-over, which serves one or two nodes; remove a member "
+                   "first, or give every node --redis-mode independent"));
 }
 
 // A Status call to another node, with everything that must outlive it.
@@ -250,7 +252,7 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
     if (found.ok()) {
       refusal = CheckIdentity(*found, options_.cluster, wanted_id);
     } else if (wanted_id.empty() || !is_absent) {
-      refusal = IdentityUnknown(url, found.status());
+      return ReportUnknown(std::move(pending->call), url, found.status());
     }
     if (!refusal.ok()) return AddCall::Fail(std::move(pending->call), refusal);
     Record(std::move(pending->call), found.value_or(NodeIdentity{wanted_id, "", ""}), url);
@@ -258,6 +260,16 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
   // Uses at most half of the time until the caller's deadline, so that the caller still receives the answer.
   FetchNodeIdentity(*address, options_.credentials, std::min(now + kProbeMax, now + (deadline - now) / 2),
                     on_answer);
+}
+
+// A third node that is configured for the fail-over does not start, so waiting for it would not help.
+void MemberAdmin::ReportUnknown(std::unique_ptr<AddCall> call, const std::string& address,
+                                const absl::Status& why) {
+  auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
+  PostCall(node_context_->driver(), pending, [this, pending, address, why](Replica* replica) {
+    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, {}, address);
+    AddCall::Fail(std::move(pending->call), room.ok() ? IdentityUnknown(address, why) : room);
+  });
 }
 
 void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& found,
@@ -269,7 +281,7 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& foun
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending, found, address](Replica* replica) {
     absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(found.node_id, address);
-    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found);
+    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found, address);
     if (proposal.ok() && !room.ok()) proposal = room;
     const absl::Status contents = CheckContents(found, replica->cluster_id());
     if (proposal.ok() && !contents.ok()) proposal = contents;

@@ -66,6 +66,8 @@ class MemberAdmin {
   void Remove(std::unique_ptr<RemoveCall> call);
 
  private:
+  // Fails the call, because the node at the address has not reported its identity.
+  void ReportUnknown(std::unique_ptr<AddCall> call, const std::string& address, const absl::Status& why);
   // Writes the membership record of the new node, and answers the call.
   void Record(std::unique_ptr<AddCall> call, const NodeIdentity& found, const std::string& address);
 

@@ -48,9 +48,10 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
       (has_primary && !is_node(message.epoch_primary()))) {
     return "epoch";
   }
-  const VersionVectorField& writes = message.version_vector();
-  if (writes.size() > kEntriesMax || !std::all_of(writes.begin(), writes.end(), is_entry))
-    return "version vector";
+  for (const VersionVectorField* writes : {&message.version_vector(), &message.partial_writes()}) {
+    if (writes->size() > kEntriesMax || !std::all_of(writes->begin(), writes->end(), is_entry))
+      return "version vector";
+  }
   return nullptr;
 }
 
@@ -69,6 +70,7 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_lease_ms(heartbeat.lease_ms);
   message->set_timeout_ms(heartbeat.timeout_ms);
   ToProto(heartbeat.version_vector, message->mutable_version_vector());
+  ToProto(heartbeat.partial_writes, message->mutable_partial_writes());
   const ElectionState& state = heartbeat.state;
   message->set_role(static_cast<v1::FailoverRole>(state.role));
   if (!state.leader.node_id.empty()) lamppost::ToProto(state.leader, message->mutable_leader());
@@ -101,6 +103,7 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   heartbeat.lease_ms = message.lease_ms();
   heartbeat.timeout_ms = message.timeout_ms();
   heartbeat.version_vector = FromProto(message.version_vector());
+  heartbeat.partial_writes = FromProto(message.partial_writes());
   ElectionState& state = heartbeat.state;
   state.role = static_cast<Role>(message.role());
   state.leader = lamppost::FromProto(message.leader());

@@ -33,6 +33,7 @@ Heartbeat SampleHeartbeat() {
                     "C",
                     {"http://w:8000", 14, 15}},
           .version_vector = {{a, 11}, {b, 12}},
+          .partial_writes = {{a, 17}},
           .is_busy = true};
 }
 
@@ -53,6 +54,7 @@ TEST(HeartbeatCodecTest, KeepsEveryField) {
   EXPECT_TRUE(got->is_busy);
   EXPECT_TRUE(got->state == sent.state);
   EXPECT_TRUE(got->version_vector == sent.version_vector);
+  EXPECT_TRUE(got->partial_writes == sent.partial_writes);
 }
 
 TEST(HeartbeatCodecTest, AcceptsANodeThatHasJustStarted) {
