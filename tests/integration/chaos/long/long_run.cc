@@ -81,7 +81,8 @@ class LongRun {
     }
     Log(absl::StrCat("network: ", environment->network->name()));
     if (absl::Status status = Start(std::move(environment->network)); !status.ok()) Fail(status.ToString());
-    while (failures_.empty() && Elapsed() < length_) {
+    // On a busy machine, the start can take longer than a short run.
+    while (failures_.empty() && (epochs_ == 0 || Elapsed() < length_)) {
       const Tally tally = RunEpoch();
       Checkpoint(tally);
     }
