@@ -283,6 +283,7 @@ class WithoutWitnessTest(DamageTest):
         wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
         a.cli("rescue", a.data / "damaged-1", a.folder / "rescued")
         a.cli("load", a.folder / "rescued")
+        wait_until_converged([a, b])  # The load has gone to A, but B is the primary.
         self.assertGreaterEqual(len(a.call("KEYS", "grpc*")), KEYS - VALUES_IN_A_BLOCK)
 
     def test_a_replica_with_a_truncated_log_replaces_its_store(self):

@@ -32,7 +32,6 @@ StandIn::~StandIn() {
   {
     absl::MutexLock lock(&mutex_);
     is_dismissed_ = true;
-    wake_.Signal();
   }
   thread_.join();
 }
@@ -41,7 +40,7 @@ void StandIn::Cover(Sign sign, uint64_t bytes) {
   const uint64_t now_ms = MonotonicMs();
   absl::MutexLock lock(&mutex_);
   step_ = {sign, bytes, now_ms, now_ms};
-  if (std::exchange(idle_periods_, 0) > kIdlePeriodsMax) wake_.Signal();
+  idle_periods_ = 0;
 }
 
 void StandIn::Uncover() {
@@ -54,8 +53,11 @@ void StandIn::Run() {
   absl::MutexLock lock(&mutex_);
   while (!is_dismissed_) {
     idle_periods_ = step_ ? 0 : idle_periods_ + 1;
-    wake_.WaitWithTimeout(
-        &mutex_, idle_periods_ > kIdlePeriodsMax ? absl::InfiniteDuration() : absl::Milliseconds(period_ms_));
+    const auto is_needed = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+      return is_dismissed_ || idle_periods_ <= kIdlePeriodsMax;
+    };
+    mutex_.Await(absl::Condition(&is_needed));
+    mutex_.AwaitWithTimeout(absl::Condition(&is_dismissed_), absl::Milliseconds(period_ms_));
     const uint64_t now_ms = MonotonicMs();
     if (!step_ || now_ms < step_->covered_ms + period_ms_) continue;
     const absl::Duration before = std::exchange(used, TimeOf(owner_clock_));

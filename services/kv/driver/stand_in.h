@@ -46,7 +46,6 @@ class StandIn {
   const Task task_;
   clockid_t owner_clock_ = {};
   absl::Mutex mutex_;
-  absl::CondVar wake_;
   std::optional<Step> step_ ABSL_GUARDED_BY(mutex_);
   uint64_t idle_periods_ ABSL_GUARDED_BY(mutex_) = 0;
   bool is_dismissed_ ABSL_GUARDED_BY(mutex_) = false;

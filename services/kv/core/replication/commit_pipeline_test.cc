@@ -235,10 +235,24 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   const auto confirm = [&] { replica_->Confirm(replica_->last_undoable_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
   Sendable();
-  ASSERT_FALSE(RunGroup([&] { replica_->LogUndoableWrites(false); }).batch.empty());
+  now_ms_ += 50;
+  ASSERT_FALSE(RunGroup([] {}).batch.empty());
   EXPECT_EQ(Sendable(), kAll);
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
   EXPECT_NE(pipeline_->BeginFlush(now_ms_ + replica_->options().flush_interval_ms), std::nullopt);
+}
+
+// The node has dropped its replica, so only its own store says that the write is acknowledged.
+TEST_F(PipelineTest, TheEndOfTheUndoLogIsUrgent) {
+  Start(Durability::kSync);
+  replica_->LogUndoableWrites(true);
+  Write(UndoablePut());
+  Flush();
+  RunGroup([&] {
+    replica_->LogUndoableWrites(false);
+    replica_->Confirm(UINT64_MAX);
+  });
+  EXPECT_TRUE(pipeline_->IsBlocked());
 }
 
 TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
