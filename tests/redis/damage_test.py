@@ -129,6 +129,7 @@ class DamageTest(ServerTest):
 
     def run_named_commands(self, node):
         """Stops the node, and runs the latest commands of its log. Returns the folder with their files."""
+        wait_for_log(node, 'run="')  # The node first closes its ports and reads its files.
         self.assertRaises(ConnectionError, node.call, "PING")
         node.stop()
         self.assertEqual(list(node.data.glob("damaged-*")), [])
