@@ -30,7 +30,7 @@ enum class Space : char {
   kData = 'd',        // key -> version.
   kLog = 'l',         // The keys of recent writes, by origin and counter.
   kRequests = 'r',    // Recent request ids and their results.
-  kTombstones = 't',  // The tombstones in kData, by counter.
+  kTombstones = 't',  // Lists of the tombstones in kData, by counter.
   kExpiries = 'e',    // (node id of the origin, time, key) of the versions in kData that expire.
   kIndex = 'i',       // The live elements of the collections in kData, and their counts.
 };

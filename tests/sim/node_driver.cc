@@ -109,7 +109,7 @@ void Node::FinishGroup() {
   if (!output.batch.empty()) {
     if (Trapped(Step::kBeforeSync)) return;
     unreleased_.back().view = View{disk_->undamaged().Snapshot(), replica_->version_vector(),
-                                   replica_->LastWrites(), replica_->data_state().gc_watermark};
+                                   replica_->LastWrites(), replica_->data_state().key_gc_watermark};
   }
   AdvancePipeline();
 }

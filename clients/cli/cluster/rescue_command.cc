@@ -214,7 +214,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     const std::optional<kv::Version>& held = candidate.held;
     const bool has_origin = own && own->timestamp.origin.node_id != kUnknownNode;
     const kv::RescueVerdict verdict =
-        has_origin ? JudgeRescued(*own, store_.version_vector, node_, held ? &*held : nullptr)
+        has_origin ? JudgeRescued(key, *own, store_.version_vector, node_, held ? &*held : nullptr)
                    : kv::RescueVerdict::kDoubtful;
     const bool is_collection = !own || own->IsHeader();
     if (verdict == kv::RescueVerdict::kKnown && (!is_collection || candidate.elements.empty())) return;

@@ -90,7 +90,8 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
     waiting_.pop_back();
   }
   waiting_.push_back({awaited, next_expiry_unix_ms, state, readiness, committed_.Snapshot(),
-                      replica_.version_vector(), replica_.LastWrites(), replica_.data_state().gc_watermark});
+                      replica_.version_vector(), replica_.LastWrites(),
+                      replica_.data_state().key_gc_watermark});
 }
 
 void PublishedData::Publish(uint64_t flushed) {

@@ -33,7 +33,7 @@ class PublishedVersionVectors {
     std::shared_ptr<const SessionFloors> floors = std::make_shared<const SessionFloors>();
     // Dictionary::origins. The store may already have newer ones.
     std::shared_ptr<const std::vector<Origin>> origins = std::make_shared<const std::vector<Origin>>();
-    // State::gc_watermark. Tombstones up to it may be missing in the store.
+    // State::key_gc_watermark. Tombstones of keys up to it may be missing in the store.
     std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
     // A recent result of Replica::ClusterWriteBound; null if unknown.
     std::shared_ptr<const VersionVector> cluster_write_bound;

@@ -247,6 +247,7 @@ Restoration::Restoration(Identity identity, State snapshot, const StoreReader* s
       table_(store, &state_, /*log_bytes_max=*/0) {
   state_.version_vector = snapshot_.version_vector;
   state_.gc_watermark = snapshot_.gc_watermark;
+  state_.key_gc_watermark = snapshot_.key_gc_watermark;
   state_.dictionary = snapshot_.dictionary;
   state_.cluster_id = snapshot_.cluster_id;
   // Does not continue from the snapshot's clock_limit, which was reserved far ahead. That is safe, because

@@ -21,7 +21,7 @@ namespace {
 
 // The store's format that has last changed the records or the state. A snapshot has no index.
 constexpr uint32_t kRecordFormat = 9;
-static_assert(kFormatVersion == 10, "a new format of the store may need a new kRecordFormat");
+static_assert(kFormatVersion == 11, "a new format of the store may need a new kRecordFormat");
 
 }  // namespace
 

@@ -33,7 +33,7 @@ void RescueUndoesNothing::OnEnd() {
   for (const auto& [key, version, applied, earlier_writes] : readable_) {
     const std::optional<kv::Version> held = versions.Get(key).value();
     Compared();
-    if (JudgeRescued(version, applied, state, held ? &*held : nullptr) != kv::RescueVerdict::kLacked)
+    if (JudgeRescued(key, version, applied, state, held ? &*held : nullptr) != kv::RescueVerdict::kLacked)
       continue;
     const std::vector<const Write*>& writes = facts().changes().at(key);
     for (size_t i = 0; i < writes.size(); ++i) {

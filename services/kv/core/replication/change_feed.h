@@ -72,7 +72,7 @@ class ChangeFeed {
 
   // OUT_OF_RANGE (WATCH_TOO_OLD) if a deletion that the watcher has not seen has been collected. UNAVAILABLE
   // (FILLING) if the watch starts from the beginning while the node is behind its own GC watermark.
-  // gc_watermark: State::gc_watermark as of the snapshot or later.
+  // gc_watermark: State::key_gc_watermark as of the snapshot or later.
   absl::Status CheckGcWatermark(const VersionVector& gc_watermark) const;
 
   // Begins a round, or continues a suspended one towards its original `to`. The snapshot must hold at least

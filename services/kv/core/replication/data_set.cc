@@ -97,13 +97,15 @@ void DataSet::NoteRepaired(const Timestamp& write) {
   group_->changes_state = true;
 }
 
-void DataSet::NoteCollected(const Timestamp& tombstone) {
+void DataSet::NoteCollected(absl::string_view key, const Timestamp& tombstone) {
+  if (!IsElementKey(key)) state_.key_gc_watermark.Raise(tombstone.origin, tombstone.counter);
   state_.gc_watermark.Raise(tombstone.origin, tombstone.counter);
   group_->changes_state = true;
 }
 
 void DataSet::RaiseGcWatermark(const VersionVector& to) {
   state_.gc_watermark.RaiseAll(to);
+  state_.key_gc_watermark.RaiseAll(to);
   group_->changes_state = true;
 }
 

@@ -49,7 +49,7 @@ class DataSet {
   void NoteRedisWrite(const Timestamp& write, bool is_logged);
   void CountPartiallySynced() { ++partially_synced_count_; }
   // Both raise the GC watermark.
-  void NoteCollected(const Timestamp& tombstone);
+  void NoteCollected(absl::string_view key, const Timestamp& tombstone);
   void RaiseGcWatermark(const VersionVector& to);
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);

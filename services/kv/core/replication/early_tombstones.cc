@@ -32,19 +32,18 @@ absl::StatusOr<EarlyTombstones::Chunk> EarlyTombstones::Next(
   constexpr size_t kVisitsMax = 1000;
   is_due_ = false;
   sequence_.reset();
-  end_ = std::max(accepted_end_, EncodeTombstoneKey(stable + 1, ""));
+  end_ = std::max(accepted_end_, FirstTombstoneListKey(stable + 1));
   Chunk chunk;
   VersionReader versions(&store);
   const auto cursor = store.Scan(Space::kTombstones, end_, "");
   for (size_t visits = 0; cursor->Valid() && visits < kVisitsMax && chunk.bytes < bytes_max; cursor->Next()) {
-    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
-    if (!entry.ok()) return entry.status();
-    visits += entry->keys.size();
-    for (std::string& key : entry->keys) {
+    absl::StatusOr<TombstoneList> list = DecodeTombstoneList(cursor->key(), cursor->value());
+    if (!list.ok()) return list.status();
+    visits += list->keys.size();
+    for (std::string& key : list->keys) {
       absl::StatusOr<std::optional<Version>> version = versions.Get(key);
       if (!version.ok()) return version.status();
-      const bool is_named =
-          *version && (*version)->IsTombstone() && (*version)->timestamp.counter == entry->counter;
+      const bool is_named = *version && (*version)->IsTombstone() && list->Names((*version)->timestamp);
       if (!is_named || !is_needed((*version)->timestamp)) continue;
       chunk.entries.push_back({std::move(key), **std::move(version)});
       chunk.bytes += ApproximateBytes(chunk.entries.back());

@@ -1,6 +1,7 @@
 #include "services/kv/core/replication/garbage_collector.h"
 
 #include <algorithm>
+#include <functional>
 #include <optional>
 #include <utility>
 
@@ -24,12 +25,16 @@ GarbageCollector::GarbageCollector(const ReplicaOptions& options, const Store* s
       table_(data->table()),
       node_(node),
       group_(group),
-      tombstones_({.retention_ms = options.tombstone_retention_ms,
-                   .tombstones_max = options.tombstones_max,
-                   .interval_ms = options.heartbeat_ms}) {}
+      key_tombstones_({.retention_ms = options.tombstone_retention_ms,
+                       .tombstones_max = options.tombstones_max,
+                       .interval_ms = options.heartbeat_ms}),
+      element_tombstones_({.retention_ms = 0,
+                           .tombstones_max = options.tombstones_max,
+                           .interval_ms = options.heartbeat_ms,
+                           .of_elements = true}) {}
 
 void GarbageCollector::LoadTombstoneAges() {
-  const absl::Status status = tombstones_.Load(*store_, group_->now_ms, group_->unix_ms);
+  const absl::Status status = key_tombstones_.Load(*store_, group_->now_ms, group_->unix_ms);
   if (!status.ok())
     group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
 }
@@ -38,23 +43,21 @@ void GarbageCollector::LoadTombstoneAges() {
 void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
   // Deleting small values frees no space while their tombstones stay.
-  tombstones_.set_tombstones_max(node_->CanStoreAll() ? options_.tombstones_max : 0);
-  tombstones_.Sweep(
-      *store_, table_, pace_, group_->now_ms, group_->unix_ms, stable,
-      [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); }, &group_->output.batch);
+  key_tombstones_.set_tombstones_max(node_->CanStoreAll() ? options_.tombstones_max : 0);
+  for (TombstoneCollector* const collector : {&element_tombstones_, &key_tombstones_}) {
+    collector->Sweep(*store_, table_, pace_, group_->now_ms, group_->unix_ms, stable,
+                     std::bind_front(&GarbageCollector::CollectTombstone, this), &group_->output.batch);
+  }
 }
 
 // Returns true if the tombstone is gone now. Keeps tombstones of unfinished Syncs, and those that are not
 // yet durable on this node: the stable counter is the lowest one among incarnations with durable writes, so
 // it can be above a tombstone of an incarnation that has none yet.
-bool GarbageCollector::CollectTombstone(const TombstoneKey& tombstone) {
-  const absl::StatusOr<std::optional<Timestamp>> held = table_->TombstoneOf(tombstone.key);
-  if (!held.ok()) return false;
-  if (!*held || (*held)->counter != tombstone.counter) return true;
-  if (!data_->version_vector().Covers(**held) || !data_->durable().Covers(**held)) return false;
-  if (IsClientKey(tombstone.key) && table_->collections()->IsSweeping(tombstone.key)) return false;
-  if (!table_->Drop(tombstone.key).ok()) return false;
-  data_->NoteCollected(**held);
+bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp& tombstone) {
+  if (!data_->version_vector().Covers(tombstone) || !data_->durable().Covers(tombstone)) return false;
+  if (IsClientKey(key) && table_->collections()->IsSweeping(key)) return false;
+  if (!table_->Drop(key).ok()) return false;
+  data_->NoteCollected(key, tombstone);
   return true;
 }
 

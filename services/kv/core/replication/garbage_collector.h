@@ -37,7 +37,10 @@ class GarbageCollector {
   // Counts keys that clients or peers have written in this group.
   void NoteWrites(size_t keys) { pace_.NoteWrites(keys, group_->now_ms); }
   // Call it for each received or restored tombstone, because the sweep may have passed its counter.
-  void NoteTombstone(uint64_t counter) { tombstones_.Stored(counter); }
+  void NoteTombstone(uint64_t counter) {
+    key_tombstones_.Stored(counter);
+    element_tombstones_.Stored(counter);
+  }
 
   // Removes tombstones for good that have been stable for long enough. `stable`: as for TombstoneCollector.
   void CollectTombstones(TombstoneCollector::Stable stable);
@@ -54,8 +57,8 @@ class GarbageCollector {
   void BeginGroup() { pace_.BeginGroup(group_->now_ms); }
   // How long the next group may wait before it continues one of them.
   uint64_t NextTimeoutMs() const {
-    const bool is_sweeping =
-        tombstones_.IsSweeping() || table_->expiries()->IsSweeping() || table_->collections()->IsSweeping();
+    const bool is_sweeping = key_tombstones_.IsSweeping() || element_tombstones_.IsSweeping() ||
+                             table_->expiries()->IsSweeping() || table_->collections()->IsSweeping();
     return is_sweeping ? pace_.PauseMs() : UINT64_MAX;
   }
   // Takes expired values out of the counts of the keys. Call it before DataSet::WriteTo.
@@ -64,7 +67,7 @@ class GarbageCollector {
   uint64_t stable_counter() const { return stable_counter_; }
 
  private:
-  bool CollectTombstone(const TombstoneKey& tombstone);
+  bool CollectTombstone(const std::string& key, const Timestamp& tombstone);
 
   const ReplicaOptions& options_;
   const Store* const store_;
@@ -72,7 +75,8 @@ class GarbageCollector {
   Table* const table_;
   const LocalNode* const node_;
   Group* const group_;
-  TombstoneCollector tombstones_;
+  TombstoneCollector key_tombstones_;
+  TombstoneCollector element_tombstones_;
   SweepPace pace_;
   uint64_t expiry_due_ms_ = 0;
   uint64_t collections_due_ms_ = 0;

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/store/key_sequence.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -18,8 +19,9 @@ constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
 constexpr uint8_t kHasClusterId = 0x20;
 constexpr uint8_t kClusterIdIsFinal = 0x40;
+constexpr uint8_t kHasKeyGcWatermark = 0x80;  // Otherwise it equals the GC watermark.
 constexpr uint8_t kKnownStateFlags =
-    kRemoved | kJoined | kFilling | kHasHiddenHash | kHasClusterId | kClusterIdIsFinal;
+    kRemoved | kJoined | kFilling | kHasHiddenHash | kHasClusterId | kClusterIdIsFinal | kHasKeyGcWatermark;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -156,14 +158,16 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutString(EncodeDictionary(data.dictionary), &out);
   PutBigEndian64(node.birth, &out);
   const bool has_hidden_hash = data.hidden_hash != ContentHash();
-  out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) |
-                                  (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0) |
-                                  (node.cluster_id.value != 0 ? kHasClusterId : 0) |
-                                  (node.cluster_id.is_final ? kClusterIdIsFinal : 0)));
+  const bool has_key_gc_watermark = data.key_gc_watermark != data.gc_watermark;
+  out.push_back(static_cast<char>(
+      (node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0) |
+      (has_hidden_hash ? kHasHiddenHash : 0) | (node.cluster_id.value != 0 ? kHasClusterId : 0) |
+      (node.cluster_id.is_final ? kClusterIdIsFinal : 0) | (has_key_gc_watermark ? kHasKeyGcWatermark : 0)));
   if (node.cluster_id.value != 0) PutBigEndian64(node.cluster_id.value, &out);
+  if (has_key_gc_watermark) PutVersionVector(data.key_gc_watermark, &out);
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
-  for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.outdated_tombstones})
+  for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
     PutVarint(number, &out);
   if (data.redis_writes.empty()) return out;
   PutVersionVector(data.redis_writes, &out);
@@ -195,10 +199,11 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.cluster_id.is_final = (flags & kClusterIdIsFinal) != 0;
   if ((flags & (kHasClusterId | kClusterIdIsFinal)) != 0 && state.cluster_id.value == 0)
     return DamagedRecord("state");
+  state.key_gc_watermark =
+      (flags & kHasKeyGcWatermark) != 0 ? GetVersionVector(&decoder) : state.gc_watermark;
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
-  for (uint64_t* number :
-       {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.outdated_tombstones})
+  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done()) {
     state.redis_writes = GetVersionVector(&decoder);
@@ -281,39 +286,27 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   return request;
 }
 
-std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key) {
+std::string FirstTombstoneListKey(uint64_t counter) {
   std::string out;
-  out.reserve(sizeof(counter) + key.size());
   PutBigEndian64(counter, &out);
-  out.append(key.data(), key.size());
   return out;
 }
 
-absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes) {
-  Decoder decoder(bytes);
-  TombstoneKey tombstone;
-  tombstone.counter = decoder.BigEndian64();
-  if (!decoder.ok()) return DamagedRecord("tombstone");
-  tombstone.key = std::string(decoder.rest());
-  return tombstone;
-}
-
-// No stored key begins with two NULs.
-std::string EncodeTombstoneListKey(uint64_t counter, uint64_t number) {
-  std::string out = EncodeTombstoneKey(counter, absl::string_view("\0\0", 2));
+std::string EncodeTombstoneListKey(uint64_t counter, bool has_elements, uint64_t number) {
+  std::string out = FirstTombstoneListKey(counter);
+  out.push_back(has_elements ? 1 : 0);
   PutBigEndian64(number, &out);
   return out;
 }
 
-absl::StatusOr<TombstoneEntry> DecodeTombstoneEntry(absl::string_view key, absl::string_view value) {
-  absl::StatusOr<TombstoneKey> first = DecodeTombstoneKey(key);
-  if (!first.ok()) return first.status();
-  TombstoneEntry entry = {first->counter, {}, /*is_list=*/!value.empty()};
-  if (!entry.is_list) entry.keys.push_back(std::move(first->key));
+absl::StatusOr<TombstoneList> DecodeTombstoneList(absl::string_view key, absl::string_view value) {
+  Decoder key_decoder(key);
+  TombstoneList list = {key_decoder.BigEndian64(), key_decoder.Byte() != 0};
+  key_decoder.BigEndian64();
   Decoder decoder(value);
-  while (!decoder.rest().empty()) entry.keys.push_back(decoder.String());
-  if (!decoder.ok()) return DamagedRecord("tombstone index");
-  return entry;
+  for (KeySequence keys; !decoder.rest().empty();) list.keys.emplace_back(keys.Get(&decoder));
+  if (!key_decoder.Done() || !decoder.ok()) return DamagedRecord("tombstone index");
+  return list;
 }
 
 std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key) {

@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 10;
+constexpr uint32_t kFormatVersion = 11;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -102,12 +102,13 @@ struct DataState {
   ContentHash hidden_hash;
   uint64_t recounts = 0;  // Collections with a recount. Until it ends, `hash` lacks some of their elements.
   uint64_t sweeps = 0;    // Keys whose collections need the sweep.
-  uint64_t tombstone_lists = 0;  // The number of the latest list of tombstones.
-  // The keys in the lists of Space::kTombstones that no longer have that tombstone; see TombstoneEntry.
-  uint64_t outdated_tombstones = 0;
+  uint64_t tombstone_lists = 0;    // The number of the latest list of tombstones.
+  uint64_t listed_tombstones = 0;  // The keys in all of them, including outdated ones; see TombstoneList.
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
+  // The same without the tombstones of elements, which go much sooner, and which no watch reports.
+  VersionVector key_gc_watermark;
   // The latest write of each origin that has arrived here. Entries that the version vector covers may be
   // missing. The others belong to partially synced versions.
   VersionVector received;
@@ -189,24 +190,22 @@ std::string MemberKey(absl::string_view node_id);
 std::string EncodeRequest(const RequestRecord& request);
 absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes);
 
-// Keys of Space::kTombstones, ordered by counter and key.
-struct TombstoneKey {
-  uint64_t counter = 0;
-  std::string key;
-};
-std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key);
-absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes);
+// An entry of Space::kTombstones, which is ordered by counter. It names keys that have got a tombstone in one
+// commit. A new version of a key leaves the list alone, so the key is *outdated* there unless it has a
+// tombstone up to the list's counter.
+struct TombstoneList {
+  uint64_t counter = 0;       // The highest one of its tombstones.
+  bool has_elements = false;  // Otherwise it has only other keys.
+  std::vector<std::string> keys = {};
 
-// An entry of Space::kTombstones. A deletion has an entry of its own, which goes with its tombstone. Expired
-// values are removed in bulk, so their tombstones share a *list*, which a new version of a key leaves alone.
-struct TombstoneEntry {
-  uint64_t counter = 0;
-  std::vector<std::string> keys;
-  bool is_list = false;
+  bool Names(const Timestamp& tombstone) const { return tombstone.counter <= counter; }
 };
-// The value of a list is a sequence of strings. number: unique in the store.
-std::string EncodeTombstoneListKey(uint64_t counter, uint64_t number);
-absl::StatusOr<TombstoneEntry> DecodeTombstoneEntry(absl::string_view key, absl::string_view value);
+// Returns a key that precedes all lists with this counter.
+std::string FirstTombstoneListKey(uint64_t counter);
+// number: unique in the store. The value of a list is a KeySequence.
+std::string EncodeTombstoneListKey(uint64_t counter, bool has_elements, uint64_t number);
+// With an empty value, it reads only the key.
+absl::StatusOr<TombstoneList> DecodeTombstoneList(absl::string_view key, absl::string_view value);
 
 // Keys of Space::kExpiries, ordered by the node id of the version's origin, a time and its key. The time is
 // the expiry, or an earlier one; see RecordView::extension_ms.

@@ -1,5 +1,7 @@
 #include "services/kv/core/store/rescue.h"
 
+#include "services/kv/core/value/element.h"
+
 namespace lamppost::kv {
 
 // Timestamps cannot decide: a write after the damage may have a lower one, because its node never saw the
@@ -10,13 +12,14 @@ namespace lamppost::kv {
 // | holds a lower version that the damaged store had applied        | kLacked   |
 // | holds none, and has collected only tombstones that it had, too  | kLacked   |
 // | any other                                                       | kDoubtful |
-RescueVerdict JudgeRescued(const Version& rescued, const VersionVector& applied, const DataState& node,
-                           const Version* held) {
+RescueVerdict JudgeRescued(absl::string_view key, const Version& rescued, const VersionVector& applied,
+                           const DataState& node, const Version* held) {
   if (node.version_vector.Covers(rescued.timestamp) || (held != nullptr && held->Knew(rescued.timestamp)))
     return RescueVerdict::kKnown;
   const VersionVector known = RaisedBy(rescued, applied);
+  const VersionVector& collected = IsElementKey(key) ? node.gc_watermark : node.key_gc_watermark;
   const bool is_latest = held == nullptr
-                             ? node.gc_watermark.IsCoveredBy(known)
+                             ? collected.IsCoveredBy(known)
                              : held->timestamp < rescued.timestamp && known.Covers(held->timestamp);
   return is_latest ? RescueVerdict::kLacked : RescueVerdict::kDoubtful;
 }

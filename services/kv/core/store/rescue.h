@@ -15,8 +15,8 @@ enum class RescueVerdict {
 
 // rescued: a key's latest version in the damaged store. applied: that store's version vector, or any lower
 // one. node: the state of a ready node. held: that node's version of the key, or null.
-RescueVerdict JudgeRescued(const Version& rescued, const VersionVector& applied, const DataState& node,
-                           const Version* held);
+RescueVerdict JudgeRescued(absl::string_view key, const Version& rescued, const VersionVector& applied,
+                           const DataState& node, const Version* held);
 
 }  // namespace lamppost::kv
 

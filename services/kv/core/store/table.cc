@@ -7,6 +7,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/store/key_sequence.h"
 #include "services/kv/core/store/progress.h"
 #include "services/kv/core/value/content_hash.h"
 #include "services/kv/core/value/limits.h"
@@ -92,7 +93,6 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
                                   .is_tombstone = !view->kind,
-                                  .replaces_expired = view->replaces_expired,
                                   .kind = view->kind.value_or(Value::Kind::kText)});
   slot->is_covered = decoder_.IsWithin(state_->version_vector, *view);
   if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
@@ -336,7 +336,6 @@ void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSumma
 }
 
 void Table::Clear(Slot* slot) {
-  if (!slot->changed && slot->stored && slot->stored->replaces_expired) ++state_->outdated_tombstones;
   if (slot->now) {
     if (!slot->now->is_tombstone) HashOf(*slot).Remove(slot->key, slot->now->part);
     // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
@@ -416,7 +415,6 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .part = part.value_or(Hash128()),
                .origin = encoder_.NumberOf(version.timestamp.origin),
                .is_tombstone = version.IsTombstone(),
-               .replaces_expired = version.replaces_expired,
                .kind = version.value ? version.value->kind : Value::Kind::kText};
   if (part) HashOf(*slot).Add(slot->key, *part);
   if (uint64_t* const count = CountOf(*slot)) ++*count;
@@ -467,8 +465,7 @@ void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max) {
     counted_interval_ = interval;
 }
 
-// Removes old index entries first, because two versions of a key can have the same entry: they can expire at
-// the same moment, or be tombstones with the same counter.
+// Removes the old entry of the expiry first, because two versions of a key can have the same one.
 void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   NoteProgress(StepsForARecord(slot->key.size()));
   const std::string& key = slot->key;
@@ -477,8 +474,6 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   };
   const bool keeps_entry = slot->now && slot->now->extension_ms != 0;
   if (const std::optional<VersionSummary>& stored = slot->stored) {
-    if (stored->is_tombstone && !stored->replaces_expired)
-      batch->Remove(Space::kTombstones, EncodeTombstoneKey(stored->counter, key));
     if (stored->expires_unix_ms != 0 && !keeps_entry) batch->Remove(Space::kExpiries, expiry_key_of(*stored));
     if (!slot->now) batch->Remove(Space::kData, key);
   }
@@ -489,8 +484,6 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   } else if (slot->is_replaced) {
     log_.Add(now.origin, now.counter, key);
   }
-  if (now.is_tombstone && !now.replaces_expired)
-    batch->Put(Space::kTombstones, EncodeTombstoneKey(now.counter, key), "");
   if (now.expires_unix_ms != 0) {
     if (!keeps_entry) batch->Put(Space::kExpiries, expiry_key_of(now), "");
     expiries_.Note(OriginOf(now).node_id, now.expires_unix_ms - now.extension_ms);
@@ -500,33 +493,33 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
 
 void Table::ShortenTombstoneList(std::string index_key, size_t size, absl::Span<const std::string> kept) {
   std::string& list = shortened_lists_.emplace_back(std::move(index_key), "").second;
-  for (const std::string& key : kept) PutString(key, &list);
-  state_->outdated_tombstones -= std::min<uint64_t>(size - kept.size(), state_->outdated_tombstones);
+  KeySequence keys;
+  for (const std::string& key : kept) keys.Put(key, &list);
+  state_->listed_tombstones -= std::min<uint64_t>(size - kept.size(), state_->listed_tombstones);
 }
 
-// The tombstones of an event are usually adjacent.
-bool Table::WriteTombstoneLists(WriteBatch* batch) {
-  constexpr size_t kListBytesMax = 4096;
-  const bool has_removals = !shortened_lists_.empty();
-  for (auto& [key, kept] : std::exchange(shortened_lists_, {})) {
-    batch->Remove(Space::kTombstones, key);
-    if (!kept.empty()) batch->Put(Space::kTombstones, std::move(key), std::move(kept));
-  }
-  uint64_t counter = 0;
-  std::string list;
-  const auto end_list = [&] {
+// A sweep takes a list as a whole, so it must be short.
+void Table::WriteTombstoneLists(bool of_elements, WriteBatch* batch) {
+  constexpr size_t kListKeysMax = 128;
+  constexpr size_t kListBytesMax = 16 << 10;
+  for (auto next = slots_.begin(); next != slots_.end();) {
+    std::string list;
+    KeySequence keys;
+    uint64_t counter = 0;
+    for (size_t count = 0; next != slots_.end() && count < kListKeysMax && list.size() < kListBytesMax;
+         ++next) {
+      const Slot& slot = **next;
+      if (!slot.changed || !slot.now || !slot.now->is_tombstone || IsElementKey(slot.key) != of_elements)
+        continue;
+      keys.Put(slot.key, &list);
+      counter = std::max(counter, slot.now->counter);
+      ++count;
+      ++state_->listed_tombstones;
+    }
     if (list.empty()) return;
-    batch->Put(Space::kTombstones, EncodeTombstoneListKey(counter, ++state_->tombstone_lists),
-               std::exchange(list, {}));
-  };
-  for (const auto& slot : slots_) {
-    if (!slot->changed || !slot->now || !slot->now->replaces_expired) continue;
-    if (slot->now->counter != counter || list.size() >= kListBytesMax) end_list();
-    counter = slot->now->counter;
-    PutString(slot->key, &list);
+    batch->Put(Space::kTombstones, EncodeTombstoneListKey(counter, of_elements, ++state_->tombstone_lists),
+               std::move(list));
   }
-  end_list();
-  return has_removals || counter != 0;
 }
 
 bool Table::WriteTo(WriteBatch* batch) {
@@ -546,8 +539,13 @@ bool Table::WriteTo(WriteBatch* batch) {
     batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(dictionary));
     stored_dictionary_size_ = dictionary_size;
   }
-  const bool has_lists = WriteTombstoneLists(batch);
-  return collections_.WriteTo(batch) || has_lists;
+  const bool has_shortened_lists = !shortened_lists_.empty();
+  for (auto& [key, kept] : std::exchange(shortened_lists_, {})) {
+    batch->Remove(Space::kTombstones, key);
+    if (!kept.empty()) batch->Put(Space::kTombstones, std::move(key), std::move(kept));
+  }
+  for (const bool of_elements : {false, true}) WriteTombstoneLists(of_elements, batch);
+  return collections_.WriteTo(batch) || has_shortened_lists;
 }
 
 void Table::ReleaseLargeGroup() {

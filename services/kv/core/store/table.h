@@ -15,6 +15,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_TABLE_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_TABLE_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -164,8 +165,10 @@ class Table {
 
   // The number of all tombstones. DataState::tombstones excludes those of system keys.
   uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
-  // The number of keys in the lists of tombstones that no longer have that tombstone.
-  uint64_t outdated_tombstones() const { return state_->outdated_tombstones; }
+  // The number of keys in the lists of tombstones that no longer have a tombstone there.
+  uint64_t outdated_tombstones() const {
+    return state_->listed_tombstones - std::min(state_->listed_tombstones, tombstones());
+  }
   // Leaves only the keys `kept` in a list that has `size` keys. REQUIRES: the others are outdated, also in
   // the store once this group is committed.
   void ShortenTombstoneList(std::string index_key, size_t size, absl::Span<const std::string> kept = {});
@@ -197,7 +200,6 @@ class Table {
     Hash128 part = {};  // The version's part of the content hash, unless it is a tombstone.
     OriginNumber origin = 0;
     bool is_tombstone = false;
-    bool replaces_expired = false;
     Value::Kind kind = Value::Kind::kText;  // Unless it is a tombstone.
   };
   // A key that this group has read or written.
@@ -251,8 +253,7 @@ class Table {
   void UpdateCollections(const Slot& slot, const std::optional<VersionSummary>& before, const Version* after);
   void AddStagedChanges(KeyCounts* counts);
   void WriteSlot(Slot* slot, WriteBatch* batch);
-  // Returns whether the state has changed.
-  bool WriteTombstoneLists(WriteBatch* batch);
+  void WriteTombstoneLists(bool of_elements, WriteBatch* batch);
 
   const StoreReader* const store_;
   DataState* const state_;

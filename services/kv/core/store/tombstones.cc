@@ -72,41 +72,49 @@ void TombstoneCollector::Stored(uint64_t counter) {
   remaining_ = std::min(remaining_, counter);
 }
 
+absl::StatusOr<TombstoneList> TombstoneCollector::ListAt(const Cursor& cursor) const {
+  absl::StatusOr<TombstoneList> list = DecodeTombstoneList(cursor.key(), "");
+  if (!list.ok() || list->has_elements != options_.of_elements) return list;
+  return DecodeTombstoneList(cursor.key(), cursor.value());
+}
+
 std::vector<TombstoneCollector::Indexed> TombstoneCollector::ReadNext(const Store& store, size_t count_max,
                                                                       uint64_t aged, uint64_t excess) {
-  std::vector<Indexed> entries;
-  const auto cursor = store.Scan(Space::kTombstones, position_, EncodeTombstoneKey(until_ + 1, ""));
+  std::vector<Indexed> lists;
+  const auto cursor = store.Scan(Space::kTombstones, position_, FirstTombstoneListKey(until_ + 1));
   position_.clear();
-  for (size_t count = 0; cursor->Valid(); cursor->Next()) {
-    const bool last_stays = count > excess && entries.back().counter > aged;
-    if (count >= count_max || last_stays) {
+  for (size_t count = 0, skipped = 0; cursor->Valid(); cursor->Next()) {
+    const bool last_stays = count > excess && lists.back().counter > aged;
+    if (count + skipped >= count_max || last_stays) {
       position_ = std::string(cursor->key());
       break;
     }
-    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
-    if (!entry.ok()) break;
-    count += entry->keys.size();
-    std::string index_key(entry->is_list ? cursor->key() : "");
-    entries.push_back({*std::move(entry), std::move(index_key)});
+    absl::StatusOr<TombstoneList> list = ListAt(*cursor);
+    if (!list.ok()) break;
+    count += list->keys.size();
+    if (list->keys.empty()) {
+      ++skipped;
+    } else {
+      lists.push_back({*std::move(list), std::string(cursor->key())});
+    }
   }
-  return entries;
+  return lists;
 }
 
 // An unreadable version stays in its list.
 void TombstoneCollector::Thin(const Store& store, Table* table, size_t count_max) {
   const auto cursor = store.Scan(Space::kTombstones, std::exchange(thinning_position_, ""), "");
   for (size_t count = 0; cursor->Valid() && count < count_max; cursor->Next()) {
-    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
-    if (!entry.ok()) return;
-    const size_t size = entry->keys.size();
-    count += size;
-    if (!entry->is_list) continue;
-    table->Prefetch(std::vector<absl::string_view>(entry->keys.begin(), entry->keys.end()));
-    std::erase_if(entry->keys, [&](const std::string& key) {
+    absl::StatusOr<TombstoneList> list = ListAt(*cursor);
+    if (!list.ok()) return;
+    const size_t size = list->keys.size();
+    count += std::max<size_t>(size, 1);
+    table->Prefetch(std::vector<absl::string_view>(list->keys.begin(), list->keys.end()));
+    std::erase_if(list->keys, [&](const std::string& key) {
       const absl::StatusOr<std::optional<Timestamp>> held = table->TombstoneOf(key);
-      return held.ok() && (!*held || (*held)->counter != entry->counter);
+      return held.ok() && (!*held || !list->Names(**held));
     });
-    if (entry->keys.size() < size) table->ShortenTombstoneList(std::string(cursor->key()), size, entry->keys);
+    if (list->keys.size() < size) table->ShortenTombstoneList(std::string(cursor->key()), size, list->keys);
   }
   if (cursor->Valid()) thinning_position_ = std::string(cursor->key());
 }
@@ -125,7 +133,7 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
   }
   if (!IsSweeping() && now_ms >= due_ms_ && !has_thinned_ &&
       table->outdated_tombstones() > std::max(options_.tombstones_max, table->tombstones())) {
-    thinning_position_ = EncodeTombstoneKey(from_, "");
+    thinning_position_ = FirstTombstoneListKey(from_);
     has_thinned_ = true;
   }
   if (!thinning_position_.empty()) return Thin(store, table, pace.VisitsMax(kVisitedMax));
@@ -139,21 +147,25 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
     // A new member may lack tombstones that had aged before it joined, so age alone is not enough.
     until_ = has_too_many() ? stable_counter : std::min(stable_counter, stable_history_.AgedUpTo(now_ms));
     if (from_ > until_) return;
-    position_ = EncodeTombstoneKey(from_, "");
+    position_ = FirstTombstoneListKey(from_);
     remaining_ = until_ + 1;
   }
   const uint64_t aged = stable_history_.AgedUpTo(now_ms);
   const uint64_t excess = has_too_many() ? table->tombstones() - options_.tombstones_max : 0;
-  std::vector<Indexed> entries = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
+  std::vector<Indexed> lists = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
   std::vector<absl::string_view> keys;
-  for (const Indexed& entry : entries) keys.insert(keys.end(), entry.keys.begin(), entry.keys.end());
+  for (const Indexed& list : lists) keys.insert(keys.end(), list.keys.begin(), list.keys.end());
   table->Prefetch(keys);
-  for (Indexed& entry : entries) {
-    const bool may_go = entry.counter <= aged || has_too_many();
-    bool is_gone = may_go;
-    for (std::string& key : entry.keys) is_gone &= may_go && collect({entry.counter, std::move(key)});
-    if (!is_gone) remaining_ = std::min(remaining_, entry.counter);
-    if (is_gone && entry.is_list) table->ShortenTombstoneList(std::move(entry.index_key), entry.keys.size());
+  for (Indexed& list : lists) {
+    const bool may_go = list.counter <= aged || has_too_many();
+    const size_t size = list.keys.size();
+    std::erase_if(list.keys, [&](const std::string& key) {
+      if (!may_go) return false;
+      const absl::StatusOr<std::optional<Timestamp>> held = table->TombstoneOf(key);
+      return held.ok() && (!*held || !list.Names(**held) || collect(key, **held));
+    });
+    if (!list.keys.empty()) remaining_ = std::min(remaining_, list.counter);
+    if (list.keys.size() < size) table->ShortenTombstoneList(std::move(list.index_key), size, list.keys);
     if (may_go) continue;
     position_.clear();
     break;

@@ -1,5 +1,7 @@
 // Decides when a tombstone can be collected: when it has been causally stable for the retention time. By
-// then, every member has the tombstone, and interrupted watches have had time to resume.
+// then, every member has the tombstone, and interrupted watches have had time to resume. No watch reports
+// elements, so their tombstones have a collector of their own, without a retention time. Those of a queue
+// then go before the store has written them to its tables.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_TOMBSTONES_H_
@@ -61,13 +63,14 @@ class TombstoneCollector {
  public:
   // Returns the counter up to which all writes are stable.
   using Stable = absl::FunctionRef<uint64_t()>;
-  // Collects a tombstone if nothing prevents it. Returns whether the key is without it now.
-  using Collect = absl::FunctionRef<bool(const TombstoneKey&)>;
+  // Collects a tombstone if nothing prevents it. Returns whether it has done so.
+  using Collect = absl::FunctionRef<bool(const std::string& key, const Timestamp& tombstone)>;
 
   struct Options {
     uint64_t retention_ms;
-    uint64_t tombstones_max;  // Beyond this number, the oldest stable tombstones are collected early.
-    uint64_t interval_ms;     // Between the starts of two sweeps.
+    uint64_t tombstones_max;   // Beyond this number, the oldest stable tombstones are collected early.
+    uint64_t interval_ms;      // Between the starts of two sweeps.
+    bool of_elements = false;  // Whether it takes the tombstones of elements, or all others.
   };
   explicit TombstoneCollector(const Options& options)
       : options_(options), stable_history_(options.retention_ms) {}
@@ -86,11 +89,13 @@ class TombstoneCollector {
              Stable stable, Collect collect, WriteBatch* batch);
 
  private:
-  struct Indexed : TombstoneEntry {
-    std::string index_key;  // Of a list.
+  struct Indexed : TombstoneList {
+    std::string index_key;
   };
 
-  // Reads the next entries of the index, and moves position_ behind them. Stops at the first one that will
+  // Returns the list at the cursor, but without its keys if it belongs to the other collector.
+  absl::StatusOr<TombstoneList> ListAt(const Cursor& cursor) const;
+  // Reads the next lists of the index, and moves position_ behind them. Stops at the first one that will
   // probably stay: it is above `aged`, and `excess` others precede it.
   std::vector<Indexed> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
   void Thin(const Store& store, Table* table, size_t count_max);

@@ -9,28 +9,22 @@
 namespace lamppost::kv {
 namespace {
 
-// A record is a sequence of entries: kind (byte), key (string), counter (varint), version (string).
+// A record is a sequence of entries: kind (byte), key, counter (varint), version (string). Keys and counters
+// are stored as in the log of writes.
 struct UndoEntry {
-  enum Kind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2 };
-
-  Kind kind;
+  UndoLog::EntryKind kind;
   absl::string_view key;
-  uint64_t counter = 0;            // Only of kWrite.
-  absl::string_view version = {};  // kWrite: as in the table. kReceived: from EncodeVersion.
+  uint64_t counter;           // Only of kWrite.
+  absl::string_view version;  // kWrite: as in the table. kReceived: from EncodeVersion.
 };
 
-void PutUndoEntry(const UndoEntry& entry, std::string* out) {
-  out->push_back(static_cast<char>(entry.kind));
-  PutString(entry.key, out);
-  PutVarint(entry.counter, out);
-  PutString(entry.version, out);
-}
-
 absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(const UndoEntry&)> visit) {
+  KeySequence keys;
+  uint64_t counter = 0;
   for (Decoder decoder(record); !decoder.Done();) {
-    const UndoEntry entry = {static_cast<UndoEntry::Kind>(decoder.Byte()), decoder.StringView(),
-                             decoder.Varint(), decoder.StringView()};
-    if (!decoder.ok() || entry.kind > UndoEntry::kReceived) return DamagedRecord("undo");
+    const UndoEntry entry = {static_cast<UndoLog::EntryKind>(decoder.Byte()), keys.Get(&decoder),
+                             counter ^= decoder.Varint(), decoder.StringView()};
+    if (!decoder.ok() || entry.kind > UndoLog::kReceived) return DamagedRecord("undo");
     visit(entry);
   }
   return absl::OkStatus();
@@ -47,8 +41,8 @@ std::string UndoKey(uint64_t number) {
 std::set<std::string> UndoLog::KeysOf(const std::map<std::string, std::string>& records) {
   std::set<std::string> keys;
   const auto visit = [&keys](const UndoEntry& entry) {
-    if (entry.kind == UndoEntry::kWrite) keys.emplace(entry.key);
-    if (entry.kind == UndoEntry::kFinalWrite) keys.erase(std::string(entry.key));
+    if (entry.kind == kWrite) keys.emplace(entry.key);
+    if (entry.kind == kFinalWrite) keys.erase(std::string(entry.key));
   };
   for (const auto& [key, record] : records) ForEachUndoEntry(record, visit).IgnoreError();
   return keys;
@@ -61,7 +55,7 @@ absl::Status UndoLog::Load(const StoreReader& store) {
     Decoder number(cursor->key().substr(kUndoKeyPrefix.size()));
     staged_.number = number.BigEndian64();
     const absl::Status status = ForEachUndoEntry(cursor->value(), [this](const UndoEntry& entry) {
-      if (entry.kind == UndoEntry::kWrite) NoteWrite(entry.key, entry.counter);
+      if (entry.kind == kWrite) NoteWrite(entry.key, entry.counter);
     });
     if (!status.ok() || !number.Done()) return DamagedRecord("undo");
     EndStaged();
@@ -70,11 +64,19 @@ absl::Status UndoLog::Load(const StoreReader& store) {
 }
 
 // The store reads a record as a whole, also when it looks for a neighbour.
-std::string* UndoLog::OpenRecord() {
+void UndoLog::AddEntry(EntryKind kind, absl::string_view key, uint64_t counter, absl::string_view version) {
   constexpr size_t kRecordBytes = size_t{240} << 10;
-  if (!staged_bytes_.empty() && staged_bytes_.back().size() < kRecordBytes) return &staged_bytes_.back();
-  if (!staged_bytes_.empty()) staged_bytes_.back().shrink_to_fit();
-  return &staged_bytes_.emplace_back();
+  if (staged_bytes_.empty() || staged_bytes_.back().size() >= kRecordBytes) {
+    if (!staged_bytes_.empty()) staged_bytes_.back().shrink_to_fit();
+    staged_bytes_.emplace_back();
+    record_keys_ = KeySequence();
+    record_counter_ = 0;
+  }
+  std::string* const record = &staged_bytes_.back();
+  record->push_back(static_cast<char>(kind));
+  record_keys_.Put(key, record);
+  PutVarint(std::exchange(record_counter_, counter) ^ counter, record);
+  PutString(version, record);
 }
 
 void UndoLog::EndStaged() {
@@ -95,16 +97,16 @@ uint64_t UndoLog::FirstCounter() const {
 }
 
 void UndoLog::AddWrite(const std::string& key, uint64_t counter, absl::string_view before) {
-  PutUndoEntry({UndoEntry::kWrite, key, counter, before}, OpenRecord());
+  AddEntry(kWrite, key, counter, before);
   NoteWrite(key, counter);
 }
 
 void UndoLog::AddFinalWrite(const std::string& key) {
-  if (Contains(key)) PutUndoEntry({UndoEntry::kFinalWrite, key}, OpenRecord());
+  if (Contains(key)) AddEntry(kFinalWrite, key, 0, "");
 }
 
 void UndoLog::AddReceived(const std::string& key, const Version& version) {
-  if (Contains(key)) PutUndoEntry({UndoEntry::kReceived, key, 0, EncodeVersion(version)}, OpenRecord());
+  if (Contains(key)) AddEntry(kReceived, key, 0, EncodeVersion(version));
 }
 
 void UndoLog::Forget(const Records& records) {
@@ -141,12 +143,11 @@ absl::StatusOr<std::map<std::string, UndoLog::Step>> UndoLog::Plan(const StoreRe
   };
   const auto visit = [&](const UndoEntry& entry) {
     const std::string key(entry.key);
-    if (entry.kind == UndoEntry::kFinalWrite) {
+    if (entry.kind == kFinalWrite) {
       steps.erase(key);
     } else if (steps.contains(key)) {
-      if (entry.kind == UndoEntry::kReceived)
-        steps[key].received.push_back(checked(DecodeVersion(entry.version)));
-    } else if (entry.kind == UndoEntry::kWrite && entry.counter > counter) {
+      if (entry.kind == kReceived) steps[key].received.push_back(checked(DecodeVersion(entry.version)));
+    } else if (entry.kind == kWrite && entry.counter > counter) {
       Step& step = steps[key];
       if (!entry.version.empty()) step.before = checked(decoder.Decode(entry.version));
     }

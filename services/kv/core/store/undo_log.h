@@ -20,6 +20,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/core/store/key_sequence.h"
 #include "services/kv/core/store/key_set.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version.h"
@@ -29,6 +30,8 @@ namespace lamppost::kv {
 
 class UndoLog {
  public:
+  enum EntryKind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2 };
+
   // How to take back the writes of one key.
   struct Step {
     std::optional<Version> before;  // Unset: the key had no version.
@@ -78,14 +81,15 @@ class UndoLog {
   };
 
   void NoteWrite(absl::string_view key, uint64_t counter);
-  // Returns the staged record for the next entry.
-  std::string* OpenRecord();
+  void AddEntry(EntryKind kind, absl::string_view key, uint64_t counter, absl::string_view version);
   void EndStaged();
   void Forget(const Records& records);
 
   std::deque<Records> stored_;
   Records staged_;
   std::vector<std::string> staged_bytes_;  // Of each record.
+  KeySequence record_keys_;                // These two belong to the last of them.
+  uint64_t record_counter_ = 0;
   std::vector<uint64_t> removed_;
   uint64_t forgotten_counter_ = 0;
   // The number of each key's writes in the log. Only for lookups; the order is never used.

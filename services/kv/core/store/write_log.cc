@@ -37,10 +37,11 @@ absl::StatusOr<SegmentKey> DecodeSegmentKey(absl::string_view bytes) {
 absl::Status ReadSegment(absl::string_view bytes,
                          absl::FunctionRef<void(uint64_t counter, absl::string_view key)> visit) {
   Decoder decoder(bytes);
+  KeySequence keys;
   uint64_t counter = 0;
   while (!decoder.rest().empty()) {
     counter ^= decoder.Varint();
-    const absl::string_view key = decoder.StringView();
+    const absl::string_view key = keys.Get(&decoder);
     if (decoder.ok()) visit(counter, key);
   }
   return decoder.ok() ? absl::OkStatus() : DamagedRecord("log");
@@ -72,7 +73,7 @@ void WriteLog::Add(OriginNumber origin, uint64_t counter, absl::string_view key)
   }
   NewSegment& segment = segments.back();
   PutVarint(counter ^ segment.previous_counter, &segment.entries);
-  PutString(key, &segment.entries);
+  segment.keys.Put(key, &segment.entries);
   segment.previous_counter = counter;
   segment.last_counter = std::max(segment.last_counter, counter);
 }

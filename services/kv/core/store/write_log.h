@@ -21,6 +21,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/core/store/key_sequence.h"
 #include "services/kv/core/store/record.h"
 #include "services/storage/storage.h"
 
@@ -60,6 +61,7 @@ class WriteLog {
   };
   struct NewSegment {
     std::string entries;
+    KeySequence keys;
     uint64_t previous_counter = 0;  // Of the latest entry.
     uint64_t last_counter = 0;
   };

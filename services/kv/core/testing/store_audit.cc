@@ -49,26 +49,24 @@ std::string Compare(const StoreReader& store, Space space, std::set<std::string>
   return expected.empty() ? "" : absl::StrCat("the ", name, " lacks a version");
 }
 
-// Checks that the index has an entry for each tombstone, which is a list exactly for those of expired values.
+// Checks that a list names each tombstone, and that all lists together have `listed` keys.
 std::string CompareTombstones(const StoreReader& store, const std::map<std::string, Version>& versions,
-                              uint64_t outdated) {
-  std::set<std::string> indexed;
+                              uint64_t listed) {
+  std::set<std::string> named;
   for (const auto cursor = store.Scan(Space::kTombstones, "", ""); cursor->Valid(); cursor->Next()) {
-    const absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
-    if (!entry.ok()) return "the tombstone index has an invalid entry";
-    for (const std::string& key : entry->keys) {
+    const absl::StatusOr<TombstoneList> list = DecodeTombstoneList(cursor->key(), cursor->value());
+    if (!list.ok() || list->keys.empty()) return "the tombstone index has an invalid list";
+    listed -= list->keys.size();
+    for (const std::string& key : list->keys) {
+      if (IsElementKey(key) != list->has_elements) return "the tombstone index has a key in the wrong list";
       const auto held = versions.find(key);
-      const bool is_held = held != versions.end() && held->second.IsTombstone() &&
-                           held->second.timestamp.counter == entry->counter &&
-                           held->second.replaces_expired == entry->is_list && indexed.insert(key).second;
-      if (!is_held && (!entry->is_list || outdated-- == 0))
-        return "the tombstone index has an entry without a version";
+      if (held != versions.end() && list->Names(held->second.timestamp)) named.insert(key);
     }
   }
   for (const auto& [key, version] : versions) {
-    if (version.IsTombstone() && !indexed.contains(key)) return "the tombstone index lacks a version";
+    if (version.IsTombstone() && !named.contains(key)) return "the tombstone index lacks a version";
   }
-  return outdated == 0 ? "" : "the state counts too many outdated tombstones";
+  return listed == 0 ? "" : "the state counts the listed tombstones wrongly";
 }
 
 // Checks that the log names these versions. Returns the difference, or an empty string.
@@ -241,7 +239,7 @@ std::string Audit(const StoreReader& store) {
       return "the state does not account for a partially synced version";
   }
   std::string wrong = CompareLog(store, state->dictionary, std::move(unlogged));
-  if (wrong.empty()) wrong = CompareTombstones(store, versions, state->outdated_tombstones);
+  if (wrong.empty()) wrong = CompareTombstones(store, versions, state->listed_tombstones);
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
   if (wrong.empty()) wrong = AuditCollections(store, versions, &counted);
   if (wrong.empty()) wrong = AuditKeyCounts(store);
