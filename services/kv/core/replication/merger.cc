@@ -64,7 +64,7 @@ void Merger::PrefetchUncovered(const SyncMessage& message) {
   for (const KeyedVersion& entry : EntriesOf(message)) {
     if (!data_->version_vector().Covers(entry.version.timestamp)) keys.push_back(entry.key);
   }
-  table_->Prefetch(keys);
+  message.IsCatchUp() ? table_->Prefetch(keys) : table_->PrefetchForWrite(keys);
 }
 
 // Entries beyond the message's `to` belong to an unfinished Sync. If the sender does not know all tombstones

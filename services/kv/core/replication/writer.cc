@@ -274,7 +274,7 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
     std::vector<absl::string_view> keys;
     keys.reserve(proposal.operations.size());
     for (const Operation& operation : proposal.operations) keys.push_back(operation.key);
-    table_->Prefetch(keys);
+    table_->PrefetchForWrite(keys);
   }
   Written written;
   WriteResult& result = written.result;

@@ -39,10 +39,6 @@ double ScoreOfBits(uint64_t sortable) {
   return absl::bit_cast<double>((sortable & kSignBit) != 0 ? sortable & ~kSignBit : ~sortable);
 }
 
-bool IsOrderedByName(Value::Kind kind) {
-  return kind == Value::Kind::kList || kind == Value::Kind::kStream;
-}
-
 std::string ValueOf(const IndexEntry& entry) {
   std::string value;
   PutVarint(entry.counter, &value);

@@ -33,6 +33,10 @@ enum class Order : char {
   kByScore = 's',  // Only sorted sets: by score, and then by member.
 };
 
+inline bool IsOrderedByName(Value::Kind kind) {
+  return kind == Value::Kind::kList || kind == Value::Kind::kStream;
+}
+
 // Returns the order in which the elements have ranks. Maps and sets have none, so their changes rewrite fewer
 // pages.
 std::optional<Order> RankedOrderOf(Value::Kind kind);

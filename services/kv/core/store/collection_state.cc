@@ -7,6 +7,22 @@
 #include "services/kv/core/value/element.h"
 
 namespace lamppost::kv {
+namespace {
+
+constexpr size_t kBoundBytesMax = 32;
+
+}  // namespace
+
+void CollectionState::Records::AddName(absl::string_view name) {
+  name = name.substr(0, kBoundBytesMax);
+  if (greatest.empty() || name < least) least.assign(name.data(), name.size());
+  if (name > greatest) greatest.assign(name.data(), name.size());
+}
+
+bool CollectionState::Records::IsWithinBounds(absl::string_view name) const {
+  name = name.substr(0, kBoundBytesMax);
+  return name.empty() || (least <= name && name <= greatest);
+}
 
 std::string EncodeCollectionState(const CollectionIndex::State& index, const CollectionState& state) {
   constexpr size_t kUsualBytes = 128;
@@ -31,6 +47,9 @@ std::string EncodeCollectionState(const CollectionIndex::State& index, const Col
   PutString(state.stale_from, &out);
   PutString(state.cursor, &out);
   PutVarint(state.awaited_counter, &out);
+  PutVarint(state.records.tombstones, &out);
+  PutString(state.records.least, &out);
+  PutString(state.records.greatest, &out);
   return out;
 }
 
@@ -58,6 +77,7 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   state->stale_from = decoder.String();
   state->cursor = decoder.String();
   state->awaited_counter = decoder.Varint();
+  state->records = {decoder.Varint(), decoder.String(), decoder.String()};
   return decoder.IsValid() ? absl::OkStatus() : DamagedRecord("collection");
 }
 

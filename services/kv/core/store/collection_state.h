@@ -1,7 +1,8 @@
 // What a node records about the elements of one key and kind, besides their index.
 //
 // Every stored element other than a tombstone is in the index or has a stale entry. The index has only
-// elements that are live under `cutoff`. It has all of them, unless a *recount* is in progress.
+// elements that are live under `cutoff`. It has all of them, unless a *recount* is in progress. The state is
+// stored as long as the key has a header of this kind, or any element, even a tombstone.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_STATE_H_
@@ -30,6 +31,19 @@ struct CollectionState {
     uint64_t newest = 0;
   };
 
+  // The elements that the store has a version of, whether live or not. They tell which names are new.
+  struct Records {
+    uint64_t tombstones = 0;
+    // Only for lists and streams, which grow at their ends: the beginnings of the least and the greatest name
+    // that they have ever had. Empty: none.
+    std::string least;
+    std::string greatest;
+
+    void AddName(absl::string_view name);
+    bool IsWithinBounds(absl::string_view name) const;
+  };
+
+  Records records;
   bool is_recounting = false;  // Stale entries from `cursor` on may be live.
   bool has_header = false;     // The key's version is a header of this kind.
   Cutoff cutoff;

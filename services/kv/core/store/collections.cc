@@ -84,6 +84,12 @@ bool Collections::Exists(absl::string_view key, Value::Kind kind) {
          (Load(key, kind)->index.size() > 0 || !FindCounted(key, kind)->IsEmptied());
 }
 
+bool Collections::MayBeStored(const ElementKey& element) {
+  const Loaded* const collection = Load(element.key, element.kind);
+  return collection->was_stored &&
+         (!IsOrderedByName(element.kind) || collection->state.records.IsWithinBounds(element.name));
+}
+
 void Collections::Show(const Loaded& collection, const Hash128& part) {
   state_->hidden_hash.Remove(collection.key, part);
   state_->hash.Add(collection.key, part);
@@ -157,13 +163,17 @@ void Collections::AddStale(Loaded* collection, absl::string_view name, const Ver
   RepeatSweep();
 }
 
-void Collections::OnElement(const ElementKey& element, const std::optional<Hash128>& part_before,
-                            const Version* after, const std::optional<Hash128>& part_after) {
-  if (!part_before && !part_after) return;
+void Collections::OnElement(const ElementKey& element, bool was_tombstone,
+                            const std::optional<Hash128>& part_before, const Version* after,
+                            const std::optional<Hash128>& part_after) {
   Loaded* const collection = Load(element.key, element.kind);
   CollectionIndex& index = collection->index;
   CollectionState& state = collection->state;
   collection->is_changed = true;
+  if (was_tombstone && state.records.tombstones > 0) --state.records.tombstones;
+  if (after != nullptr && after->IsTombstone()) ++state.records.tombstones;
+  if (after != nullptr && IsOrderedByName(element.kind)) state.records.AddName(element.name);
+  if (!part_before && !part_after) return;
   const std::optional<Value> shown = part_after ? ShownValue(*after, state.cutoff) : std::nullopt;
   absl::StatusOr<bool> was_indexed = false;
   if (shown) {
@@ -418,6 +428,10 @@ bool Collections::WriteTo(WriteBatch* batch) {
     if (collection.NeedsSweep() != collection.needed_sweep) Schedule(collection, &sweep_lists);
     if (collection.state.has_header || collection.NeedsSweep()) {
       batch->Put(Space::kIndex, prefix, EncodeCollectionState(collection.index.state(), collection.state));
+    } else if (collection.state.records.tombstones > 0) {
+      CollectionState rest;
+      rest.records = std::move(collection.state.records);
+      batch->Put(Space::kIndex, prefix, EncodeCollectionState({}, rest));
     } else if (collection.was_stored) {
       batch->Remove(Space::kIndex, prefix);
     }

@@ -68,10 +68,13 @@ class Collections {
   // Whether a key with a header of this kind exists, apart from its expiry.
   bool Exists(absl::string_view key, Value::Kind kind);
 
+  // False only if the store has no version of the element.
+  bool MayBeStored(const ElementKey& element);
+
   // The table calls these two after each change. `after` may be null. Parts are those of the content hash,
   // which the table has removed from the hidden hash and added to it.
-  void OnElement(const ElementKey& element, const std::optional<Hash128>& part_before, const Version* after,
-                 const std::optional<Hash128>& part_after);
+  void OnElement(const ElementKey& element, bool was_tombstone, const std::optional<Hash128>& part_before,
+                 const Version* after, const std::optional<Hash128>& part_after);
   void OnHeader(const std::string& key, std::optional<Value::Kind> kind_before, const Version* after);
 
   // Whether dead elements of the key remain. Its tombstone must then stay, because it may be all that ends

@@ -123,6 +123,14 @@ void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   });
 }
 
+void Table::PrefetchForWrite(absl::Span<const absl::string_view> keys) {
+  for (const absl::string_view key : keys) {
+    const std::optional<ElementKey> element = IsElementKey(key) ? ParseElementKey(key) : std::nullopt;
+    if (element && !collections_.MayBeStored(*element) && !slot_of_.contains(key)) AddSlot(key, std::nullopt);
+  }
+  Prefetch(keys);
+}
+
 void Table::Preload(absl::string_view key, absl::string_view record) {
   if (!slot_of_.contains(key)) AddRead(key, std::string(record)).IgnoreError();
 }
@@ -331,7 +339,8 @@ void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSumma
   if (!IsElementKey(slot.key)) {
     collections_.OnHeader(slot.key, before ? std::make_optional(before->kind) : std::nullopt, after);
   } else if (const std::optional<ElementKey> element = ParseElementKey(slot.key)) {
-    collections_.OnElement(*element, part_of(before), after, part_of(slot.now));
+    collections_.OnElement(*element, before && before->is_tombstone, part_of(before), after,
+                           part_of(slot.now));
   }
 }
 

@@ -86,6 +86,8 @@ class Table {
 
   // Reads the keys together, which makes the following calls for them faster.
   void Prefetch(absl::Span<const absl::string_view> keys);
+  // The same for a write or a push. It does not look for elements that their collection knows to be new.
+  void PrefetchForWrite(absl::Span<const absl::string_view> keys);
   // The same for a committed record that the caller has just read.
   void Preload(absl::string_view key, absl::string_view record);
 

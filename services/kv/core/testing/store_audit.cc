@@ -133,7 +133,12 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
     from = entries.empty() ? "" : entries.back().tree_key + '\0';
   }
   uint64_t size = 0;
+  uint64_t tombstones = 0;
   for (const auto& [name, version] : elements) {
+    if (IsOrderedByName(kind) && !state.records.IsWithinBounds(name))
+      return "has an element beyond its bounds";
+    tombstones += version.IsTombstone() ? 1 : 0;
+    if (version.IsTombstone()) continue;
     const std::optional<Value> shown = ShownValue(version, state.cutoff);
     const bool is_indexed = rest.Remove(name).value_or(false);
     (is_indexed && header ? counted->hash : counted->hidden_hash)
@@ -149,6 +154,7 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
     if (!shown || !entry || entry->bytes.value_or(version.value->bytes) != shown->bytes)
       return "has an index entry that differs from its element";
   }
+  if (tombstones != state.records.tombstones) return "counts its tombstones wrongly";
   if (size != index.size()) return absl::StrCat("has ", size, " elements, but counts ", index.size());
   if (RankedOrderOf(kind) && !HasExactRanks(index, *RankedOrderOf(kind))) return "has a wrong rank";
   if (!rest.state().tree.root.empty()) return "has an index entry without an element";
@@ -170,8 +176,7 @@ std::string AuditCollections(const StoreReader& store, const std::map<std::strin
   for (const auto& [key, version] : versions) {
     if (version.IsHeader()) collections[{key, version.value->kind}];
     const std::optional<ElementKey> element = ParseElementKey(key);
-    if (element && version.value)
-      collections[{std::string(element->key), element->kind}].emplace(element->name, version);
+    if (element) collections[{std::string(element->key), element->kind}].emplace(element->name, version);
   }
   std::set<std::string> index_keys;
   for (const auto cursor = store.Scan(Space::kIndex, "", ""); cursor->Valid(); cursor->Next()) {
