@@ -19,6 +19,7 @@
 #include "services/common/reasons.h"
 #include "services/storage/coding.h"
 #include "services/storage/data_directory.h"
+#include "services/storage/record_edit.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
@@ -35,7 +36,9 @@ namespace fs = std::filesystem;
 constexpr size_t kEntriesPerRestart = 16;
 constexpr size_t kBlockTrailerBytes = 5;
 constexpr size_t kTableBlockBytesMax = size_t{128} << 20;
-constexpr uint8_t kPutType = 1;  // The other types are removals.
+constexpr uint8_t kPutType = 1;
+constexpr uint8_t kEditType =
+    2;  // Only in Space::kIndex, which is never visited. The other types are removals.
 
 struct RawEntry {
   std::string key;  // Begins with the letter of its space.
@@ -138,8 +141,10 @@ void VisitLog(absl::string_view bytes, RawVisitor visit, std::vector<Gap>* gaps)
     uint64_t sequence = ReadLittleEndian(in.Take(8));
     if (std::exchange(has_skipped, false)) gaps->back().last_sequence = sequence - 1;
     for (in.Take(4); !in.rest().empty(); ++sequence) {
-      const bool is_put = in.Byte() == kPutType;
-      const RawEntry entry{in.String(), sequence, is_put ? std::optional(in.StringView()) : std::nullopt};
+      const uint8_t type = in.Byte();
+      const RawEntry entry{in.String(), sequence,
+                           type == kPutType ? std::optional(in.StringView()) : std::nullopt};
+      if (type == kEditType) in.StringView();
       if (in.ok()) visit(entry);
     }
   };
@@ -171,6 +176,7 @@ uint64_t NumberOf(const fs::path& file) {
 // them.
 absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory, std::vector<Gap>* gaps) {
   rocksdb::Options options;
+  options.merge_operator = NewEditOperator();
   options.paranoid_checks = false;
   options.wal_recovery_mode = rocksdb::WALRecoveryMode::kSkipAnyCorruptedRecords;
   const std::unique_ptr<rocksdb::DB> db = OpenRocksDbReadOnly(options, directory);
@@ -237,6 +243,7 @@ struct LogStart : rocksdb::WalFilter {
 bool HasTruncatedManifest(const std::string& directory) {
   LogStart log;
   rocksdb::Options options;
+  options.merge_operator = NewEditOperator();
   options.wal_filter = &log;
   options.max_open_files = 20;
   const std::unique_ptr<rocksdb::DB> db = OpenRocksDbReadOnly(options, directory);

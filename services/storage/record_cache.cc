@@ -18,6 +18,7 @@ constexpr size_t kStripes = 8192;
 constexpr uint64_t kShardBytes = uint64_t{2} << 20;  // Bounds the time of an eviction.
 constexpr uint64_t kShardsMax = 16384;
 constexpr size_t kCachedBytesMax = size_t{32} << 10;  // Of a key with its value.
+constexpr uint8_t kEditsMax = 12;
 
 // The other spaces are only scanned, or rarely read.
 bool IsCached(Space space) {
@@ -68,12 +69,24 @@ class RecordCache::Shard {
       __builtin_prefetch(reinterpret_cast<const char*>(it->entry) + line * kLineBytes);
   }
 
-  // An empty value only removes the entry.
-  void Put(const Key& key, absl::string_view value, uint64_t since) {
+  // After the first write of a key in a batch, the entry no longer has the value that an edit would change.
+  void OfferEdit(const Key& key, absl::FunctionRef<bool(absl::string_view)> try_edit) {
+    const auto it = entries_.find(key);
+    if (it == entries_.end()) return;
+    Entry* const entry = it->entry;
+    const bool is_edit =
+        !entry->is_staged && entry->edits < kEditsMax && try_edit({entry->value(), entry->value_bytes});
+    entry->edits = is_edit ? entry->edits + 1 : 0;
+    entry->is_staged = true;
+  }
+
+  // An empty value only removes the entry. edits: for a new one.
+  void Put(const Key& key, absl::string_view value, uint64_t since, uint8_t edits = 0) {
     const size_t size = key.bytes.size() + value.size();
     const bool is_kept = !value.empty() && size <= kCachedBytesMax;
     const auto it = entries_.find(key);
     Entry* entry = it == entries_.end() ? nullptr : it->entry;
+    if (entry != nullptr) edits = std::max(edits, uint8_t{entry->edits});
     if (entry != nullptr && (!is_kept || size > entry->capacity || size + kSlackBytes < entry->capacity)) {
       entries_.erase(it);
       Free(std::exchange(entry, nullptr));
@@ -82,7 +95,9 @@ class RecordCache::Shard {
     if (entry == nullptr) entry = Add(key, size);
     entry->since = since;
     entry->value_bytes = static_cast<uint16_t>(value.size());
+    entry->edits = edits;
     entry->is_used = true;
+    entry->is_staged = false;
     std::ranges::copy(value, entry->value());
     if (bytes_ > bytes_max_) Evict();
   }
@@ -95,7 +110,9 @@ class RecordCache::Shard {
     uint16_t key_bytes;
     uint16_t value_bytes;
     Space space;
-    bool is_used;
+    bool is_used : 1 = true;
+    bool is_staged : 1 = false;  // The next commit writes the key.
+    uint8_t edits : 6 = 0;       // Since the store has got the whole value.
 
     char* key() { return reinterpret_cast<char*>(this + 1); }
     char* value() { return key() + key_bytes; }
@@ -126,8 +143,8 @@ class RecordCache::Shard {
 
   Entry* Add(const Key& key, size_t size) {
     const size_t capacity = (size + 15) / 16 * 16;
-    Entry* const entry = new (::operator new(sizeof(Entry) + capacity)) Entry{
-        0, static_cast<uint16_t>(capacity), static_cast<uint16_t>(key.bytes.size()), 0, key.space, true};
+    Entry* const entry = new (::operator new(sizeof(Entry) + capacity))
+        Entry{0, static_cast<uint16_t>(capacity), static_cast<uint16_t>(key.bytes.size()), 0, key.space};
     std::ranges::copy(key.bytes, entry->key());
     entries_.insert(Handle{key.hash, entry});
     bytes_ += kOverheadBytes + capacity;
@@ -144,7 +161,9 @@ class RecordCache::Shard {
     const uint64_t kept_bytes = bytes_max_ / 8 * 7;
     while (bytes_ > kept_bytes) {
       absl::erase_if(entries_, [&](const Handle& handle) {
-        if (std::exchange(handle.entry->is_used, false) || bytes_ <= kept_bytes) return false;
+        const bool was_used = handle.entry->is_used;
+        handle.entry->is_used = false;
+        if (was_used || bytes_ <= kept_bytes) return false;
         Free(handle.entry);
         return true;
       });
@@ -206,7 +225,16 @@ void RecordCache::Fill(Space space, absl::string_view name, absl::string_view va
   Shard& shard = ShardOf(key);
   absl::MutexLock lock(&shard.mutex());
   shard.CountMiss();
-  if (const uint64_t written = StripeOf(key).load(); written <= moment) shard.Put(key, value, written);
+  if (const uint64_t written = StripeOf(key).load(); written <= moment)
+    shard.Put(key, value, written, /*edits=*/kEditsMax);
+}
+
+void RecordCache::OfferEdit(Space space, absl::string_view name,
+                            absl::FunctionRef<bool(absl::string_view)> try_edit) {
+  const Key key(space, name, seed_);
+  Shard& shard = ShardOf(key);
+  absl::MutexLock lock(&shard.mutex());
+  shard.OfferEdit(key, try_edit);
 }
 
 // The store's own synchronization orders these writes before every read that sees the batch.

@@ -19,6 +19,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
 #include "services/storage/storage.h"
 
@@ -39,6 +40,11 @@ class RecordCache {
   // Offers a value that the store has returned.
   void Fill(Space space, absl::string_view key, absl::string_view value, uint64_t moment) const;
 
+  // Call it for each write of a key that the store may keep as an edit, before BeginCommit. If the cache has
+  // the stored value, and that value needs only a few edits, passes it to `try_edit`, which returns whether
+  // the store will keep one more. So a read of the store applies few edits, and none to a rarely written
+  // value.
+  void OfferEdit(Space space, absl::string_view key, absl::FunctionRef<bool(absl::string_view)> try_edit);
   // Call the first before the store can show the batch, and the second once it does. After a failed commit,
   // call neither of them again.
   void BeginCommit(const WriteBatch& batch);

@@ -207,6 +207,7 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   db.write_buffer_size = options.memtable_bytes;
   db.max_write_buffer_number = 2;
   db.memtable_factory = NewHashMemTableFactory(options.memtable_bytes);
+  db.merge_operator = NewEditOperator();
   db.compaction_style = rocksdb::kCompactionStyleLevel;
   db.level_compaction_dynamic_level_bytes = true;
   // Compacts a table with a long run of deletions at once, because each scan would have to skip over the run.
@@ -498,9 +499,19 @@ rocksdb::Status RocksDbStorage::Stage(const WriteBatch::Operation& operation) {
     compactor_->NoteWrite(*this, operation.key,
                           operation.value ? std::make_optional(operation.value->size()) : std::nullopt);
   }
+  // The readers of a damaged store cannot apply edits, and need no index.
+  absl::string_view edit;
+  if (operation.space == Space::kIndex) {
+    record_cache_.OfferEdit(operation.space, operation.key, [&](absl::string_view before) {
+      if (operation.value) edit = editor_.Edit(before, *operation.value);
+      return !edit.empty();
+    });
+  }
   if (operation.value) {
-    const rocksdb::Slice value = ToSlice(*operation.value);
-    return write_batch_.Put(key_parts, rocksdb::SliceParts(&value, 1));
+    const rocksdb::Slice value = ToSlice(edit.empty() ? *operation.value : edit);
+    const rocksdb::SliceParts value_parts(&value, 1);
+    return edit.empty() ? write_batch_.Put(key_parts, value_parts)
+                        : write_batch_.Merge(key_parts, value_parts);
   }
   // SingleDelete works only for keys that were put once. RocksDB drops the key and its deletion as soon as
   // they meet in a compaction, not only at the last level.

@@ -23,6 +23,7 @@
 #include "rocksdb/wal_filter.h"
 #include "rocksdb/write_batch.h"
 #include "services/storage/record_cache.h"
+#include "services/storage/record_edit.h"
 #include "services/storage/storage.h"
 #include "services/storage/table_check.h"
 
@@ -212,6 +213,7 @@ class RocksDbStorage : public Storage {
   bool is_latest_ = false;
   bool is_marked_ = false;           // True if every commit updates the mark.
   rocksdb::WriteBatch write_batch_;  // Reused for its memory. Committing thread only.
+  RecordEditor editor_;              // Committing thread only.
   // After a failed write or fsync, the state of the disk is unknown until the next start.
   std::atomic<bool> write_failed_{false};
 };

@@ -21,12 +21,18 @@ constexpr size_t kLargeEntryDivisor = 3;  // A larger entry gets a record.
 constexpr size_t kKeptKeyDivisor = 16;    // The cell keeps this much of its key.
 constexpr size_t kSparsePageDivisor = 4;  // A smaller page merges with its neighbour.
 
+// A page of long entries grows until it has this many, so that the tree stays flat.
+size_t UsualCellsMin(size_t page_bytes) {
+  return std::min<size_t>(page_bytes / 64, 12);
+}
+
 size_t CellsMinOf(absl::string_view page) {
   return LevelOf(page) == 0 ? 1 : 2;
 }
 
 bool MustSplit(absl::string_view page, size_t page_bytes) {
-  return page.size() > page_bytes && CellsIn(page) >= 2 * CellsMinOf(page);
+  return page.size() > page_bytes &&
+         CellsIn(page) >= std::max(2 * CellsMinOf(page), UsualCellsMin(page_bytes));
 }
 
 bool MustMerge(absl::string_view page, size_t page_bytes) {
@@ -84,7 +90,7 @@ PageTree::PageTree(const Options& options, std::string prefix, State state)
       prefix_(std::move(prefix)),
       state_(std::move(state)),
       last_stored_number_(state_.last_number) {
-  LAMPPOST_CHECK(options.page_bytes >= 64 && options.page_bytes <= kPageBytesMax * 2 / 3,
+  LAMPPOST_CHECK(options.page_bytes >= 64 && options.page_bytes <= kPageBytesMax / 6,
                  "a page has room for a few cells, and stays valid with one more");
 }
 

@@ -43,12 +43,12 @@ class PageTree {
   // The pointers must outlive the tree.
   struct Options {
     const StoreReader* store = nullptr;  // May be null if the tree begins empty.
-    size_t page_bytes = 0;               // A larger page splits. Stored pages may have any other size.
-    size_t* spare_bytes = nullptr;       // Reads keep their pages in memory at its expense. Null: never.
+    size_t page_bytes = 0;  // A larger page splits, unless it has few cells. Stored pages may have any size.
+    size_t* spare_bytes = nullptr;  // Reads keep their pages in memory at its expense. Null: never.
   };
   enum class Weight { kUncounted, kCounted };
 
-  // prefix: begins the keys of all records. REQUIRES: the state is valid, and page_bytes is 64 to 16,384.
+  // prefix: begins the keys of all records. REQUIRES: the state is valid, and page_bytes is 64 to 4,096.
   PageTree(const Options& options, std::string prefix, State state);
   // Returns a tree with the same entries, which copies only the pages that it changes. This tree must outlive
   // it, and must not change in the meantime.
