@@ -586,6 +586,10 @@ void RocksDbStorage::MarkLatest() {
   mark_->End(db_->GetLatestSequenceNumber());
 }
 
+void RocksDbStorage::UnmarkLatest() {
+  if (std::exchange(is_marked_, false)) mark_->Invalidate();
+}
+
 RocksDbFacts RocksDbStorage::Facts() const {
   using Properties = rocksdb::DB::Properties;
   const auto read = [this](const std::string& property) {

@@ -77,6 +77,8 @@ class CommitMark {
   // Call Begin before a commit, and End after it has succeeded and before its effects are visible.
   void Begin(uint64_t committed, uint64_t upcoming) { Write({committed, upcoming}); }
   void End(uint64_t committed) { Write({committed, committed}); }
+  // No store matches the mark until the next End.
+  void Invalidate() { Write({UINT64_MAX, UINT64_MAX}); }
 
  private:
   struct Numbers {
@@ -158,6 +160,7 @@ class RocksDbStorage : public Storage {
   absl::Status Consume(WriteBatch* batch, Durability durability) override;
   absl::Status Flush() override;
   void MarkLatest() override;
+  void UnmarkLatest() override;
 
   // Verifies all tables of the store (CheckTableFile) while reads and writes continue. Errors as there, but a
   // missing table is DATA_LOSS, and DATA_LOSS takes precedence. Thread-safe.

@@ -174,6 +174,8 @@ class Storage : public Store {
   // here. From now on, the store records this for the next process if it can. Call this function on the
   // committing thread.
   virtual void MarkLatest() {}
+  // Takes that back until the next MarkLatest, because writes are about to leave before their commit.
+  virtual void UnmarkLatest() {}
 };
 
 }  // namespace lamppost::kv

@@ -113,6 +113,10 @@ void Node::Start(RedisMode mode) {
 void Node::Kill() {
   if (!is_up()) return;
   run_->Log(NodeId(index_), " ends");
+  if (const std::optional<bool> was_latest = std::exchange(was_latest_before_commit_, {})) {
+    run_->Count("event a crash loses a batch whose Sync has left");
+    disk_->AbortCommit(*was_latest);
+  }
   ++process_;
   cluster_->network.CloseAll(index_);
   is_in_group_ = is_blocked_ = false;
@@ -367,12 +371,27 @@ void Node::StageGroup() {
   route_->AddCommit(*node_);
   published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
   if (output_->batch.empty()) return CommitGroup();
+  std::vector<OutgoingMessage> early = node_->TakeEarlySyncs();
+  if (early.empty()) return SpendTimeOfCommit([this] { CommitGroup(); });
+  // The checkers must know the writes before a peer gets them. So the disk takes the batch now, and a crash
+  // takes it back.
+  run_->Count("event a Sync leaves before its commit");
+  was_latest_before_commit_ = disk_->IsLatest();
+  WriteGroup();
+  Send({.messages = std::move(early), .answers = {}, .replies = {}});
+  SpendTimeOfCommit([this] {
+    was_latest_before_commit_.reset();
+    EndCommit();
+  });
+}
+
+void Node::SpendTimeOfCommit(Action next) {
   const auto [duration_ms, commit] = std::exchange(long_commit_, {});
   const auto stuck_since_ms = commit == Commit::kIsStuck ? std::make_optional(MonotonicMs()) : std::nullopt;
   Work([this, end_ms = run_->now_ms() + duration_ms] { return run_->now_ms() >= end_ms; }, stuck_since_ms,
-       [this] {
+       [this, next] {
          After(run_->random.Between(20, 200), Thread::kDriver,
-               [this] { Reach(Moment::kBeforeCommit, [this] { CommitGroup(); }); });
+               [this, next] { Reach(Moment::kBeforeCommit, next); });
        });
 }
 
@@ -384,6 +403,17 @@ void Node::Reach(Moment moment, Action next) {
 }
 
 void Node::CommitGroup() {
+  WriteGroup();
+  EndCommit();
+}
+
+void Node::EndCommit() {
+  published_.version_vector = replica_->version_vector();
+  published_.unix_ms_max = UINT64_MAX;
+  Reach(Moment::kBeforeSend, [this] { AwaitEndOfGroup(); });
+}
+
+void Node::WriteGroup() {
   std::map<std::string, Version> before;
   UndoLog undo_log;
   if (has_undone_) {
@@ -397,8 +427,6 @@ void Node::CommitGroup() {
       CheckSweep(operation.key, held->timestamp);
   }
   LAMPPOST_CHECK(node_->Commit().ok(), "the disk takes each batch");
-  published_.version_vector = replica_->version_vector();
-  published_.unix_ms_max = UINT64_MAX;
   if (has_undone_) CheckUndo(before, undo_log.FirstCounter());
   Timestamp previous;
   for (const Reply& reply : output_->replies) {
@@ -411,7 +439,6 @@ void Node::CommitGroup() {
     run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
     cluster_->history.Add(it->second, *run_);
   }
-  Reach(Moment::kBeforeSend, [this] { AwaitEndOfGroup(); });
 }
 
 void Node::RecordGroup() {

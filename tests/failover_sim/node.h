@@ -172,7 +172,10 @@ class Node {
   void Work(std::function<bool()> has_ended, std::optional<uint64_t> stuck_since_ms, Action next);
   void StageGroup();
   void Reach(Moment moment, Action next);
+  void SpendTimeOfCommit(Action next);
   void CommitGroup();
+  void WriteGroup();
+  void EndCommit();
   void RecordGroup();
   void Answer(const Reply& reply);
   void AwaitEndOfGroup();
@@ -243,6 +246,7 @@ class Node {
   bool is_first_group_ = true;
   bool is_stopping_ = false;
   // The state of the present group.
+  std::optional<bool> was_latest_before_commit_;  // Set during a commit whose Syncs have left.
   bool is_in_group_ = false;
   Output* output_ = nullptr;  // From its Stage on.
   std::map<ProposalId, Execution> executions_;

@@ -178,6 +178,13 @@ void Disk::LosePower(size_t count) {
   is_latest_ = false;
 }
 
+void Disk::AbortCommit(bool is_latest) {
+  LAMPPOST_CHECK(!unflushed_.empty() && content_.Commit(unflushed_.back(), kv::Durability::kSync).ok(),
+                 "the latest batch can be taken back");
+  unflushed_.pop_back();
+  is_latest_ = is_latest;
+}
+
 bool Disk::DamageOne(kv::Space space, Random* random) {
   std::vector<std::string> keys;
   for (auto cursor = content_.Scan(space, "", ""); cursor->Valid(); cursor->Next()) {

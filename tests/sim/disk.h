@@ -44,7 +44,8 @@ class Disk : public kv::Storage {
   absl::Status Commit(const kv::WriteBatch& batch, kv::Durability durability) override;
   absl::Status Flush() override;
   void MarkLatest() override { is_latest_ = true; }
-  // Whether MarkLatest has been called since the machine last lost power.
+  void UnmarkLatest() override { is_latest_ = false; }
+  // Whether MarkLatest has been called since then, and since the machine last lost power.
   bool IsLatest() const { return is_latest_; }
 
   // For a flush that takes time: get a mark at the beginning, and call FlushUpTo at the end. Only batches
@@ -63,6 +64,8 @@ class Disk : public kv::Storage {
   size_t unflushed() const { return unflushed_.size(); }
   // Simulates a power failure. The last `count` unflushed batches are lost, and the others become durable.
   void LosePower(size_t count);
+  // Takes back the latest batch, as if the process had ended before its commit. is_latest: as of that moment.
+  void AbortCommit(bool is_latest);
   // Ends the effects of a failed commit. Call it when a process starts on the disk.
   void Restarted() { write_failed_ = false; }
 

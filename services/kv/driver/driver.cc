@@ -486,6 +486,8 @@ void Driver::ProposeFirst(QueuedWrite write) {
 absl::Status Driver::Commit(const Output& output) {
   if (options_.has_redis_port) route_.AddCommit(*node_);
   read_clock_.StayBefore(output.next_expiry_unix_ms);
+  for (OutgoingMessage& outgoing : node_->TakeEarlySyncs())
+    outbox_->Send(outgoing.peer, std::move(outgoing.message));
   const Stopwatch stopwatch;
   const bool is_covered = stand_in_ && !output.batch.empty();
   if (is_covered) stand_in_->Cover(StandIn::Sign::kProcessorTime, output.batch.bytes());

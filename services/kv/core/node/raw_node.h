@@ -31,6 +31,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -119,6 +120,8 @@ class RawNode {
   // For UnconfirmedKeys. Call it between Stage and Commit, because reads can see a write once its commit
   // begins.
   UnconfirmedKeys::Commit StagedCommit() const;
+  // Returns the Syncs that the host may send before Commit.
+  std::vector<OutgoingMessage> TakeEarlySyncs() { return pipeline_.TakeEarlySyncs(&output_); }
   // As CommitPipeline::Commit. Until on_written, another thread may call KeepAlive and EndFlush.
   absl::Status Commit(const std::function<void()>& on_written = nullptr);
   // REQUIRES: the group is committed, or there is none.

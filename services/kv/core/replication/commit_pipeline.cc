@@ -14,6 +14,23 @@ constexpr uint64_t kUnflushedBytesMax = uint64_t{8} << 20;
 
 }  // namespace
 
+// They are those that would leave right after the commit. A trace names its messages before they leave.
+std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
+  std::vector<OutgoingMessage> early;
+  const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || output->has_unrepeatable_write ||
+                               awaited_by_pushes_ > flushed_;
+  if (output->batch.bytes() < replica_->options().window_bytes || waits_for_flush ||
+      !output->trace.points.empty())
+    return early;
+  for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
+    const bool is_first = outgoing.peer < peers_.size() && peers_[outgoing.peer].messages.empty();
+    const bool is_in_sync = replica_->peers()[outgoing.peer].follower_state() == FollowerState::kInSync;
+    (is_first && is_in_sync ? early : output->messages).push_back(std::move(outgoing));
+  }
+  if (!early.empty()) storage_->UnmarkLatest();
+  return early;
+}
+
 absl::Status CommitPipeline::Commit(Output* output, const std::function<void()>& on_written) {
   const absl::Status status = replica_->Commit(&output->batch, storage_);
   if (on_written) on_written();

@@ -13,6 +13,10 @@
 // Theory and Practice", 2014, section 10.2.1). After a power failure, a replica can therefore have writes and
 // counters that their origin has lost. The origin then starts a new incarnation, and so repeats no timestamp.
 //
+// The Syncs of a large batch even leave before its commit, so that both nodes store it at the same time. A
+// crash of the process then has the same effect. So the store counts as one that may have lost power, until
+// the commit has ended.
+//
 // Nothing leaves before an earlier commit with Urgency::kMustBeStable is flushed, and nothing waits for one
 // with Urgency::kCleanUp. The Syncs for a peer, the answers and the replies each keep their order.
 //
@@ -51,6 +55,8 @@ class CommitPipeline {
   // storage: the one that the replica was opened on. Both must outlive this object.
   CommitPipeline(Replica* replica, Storage* storage) : replica_(replica), storage_(storage) {}
 
+  // Takes the Syncs that may leave before the commit. REQUIRES: Commit follows.
+  std::vector<OutgoingMessage> TakeEarlySyncs(Output* output);
   // Commits the batch. Takes the messages, the answers, and the replies except those to undoable writes.
   // Errors as for Replica::Commit. REQUIRES: !IsBlocked().
   // The pipeline does not change before on_written, so another thread may use it as within a group until
