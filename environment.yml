@@ -10,7 +10,6 @@ dependencies:
   - libprotobuf=7.35.1
   - libabseil=20260526.0
   - rocksdb=11.8.1=*_default
-  - lz4-c=1.10.0
   - openssl=3.6.5
   - cli11=2.7.2
   - nlohmann_json=3.12.0
@@ -28,6 +27,7 @@ dependencies:
   - libre2-11=2025.11.05
   - libstdcxx=16.2.0
   - libzlib=1.3.2
+  - lz4-c=1.10.0
   - snappy=1.2.2
   - zstd=1.5.7
   # For building and testing.

@@ -8,6 +8,7 @@
 #include <atomic>
 #include <cstdint>
 #include <optional>
+#include <utility>
 
 #include "absl/synchronization/mutex.h"
 #include "services/kv/core/failover/route.h"
@@ -37,6 +38,8 @@ class PublishedRoute {
   bool MaySend(uint64_t route_version, uint64_t commit_number, uint64_t now_ms) const {
     return commit_number <= confirmed_ && now_ms < lease_ends_ms_ && route_version == version_;
   }
+  // Changes whenever MaySend may have become true for some output of the present route version.
+  std::pair<uint64_t, uint64_t> permission() const { return {confirmed_, lease_ends_ms_}; }
   // Whether clients have a primary, and this node its lease if it is that primary.
   bool Serves(uint64_t now_ms) const;
 

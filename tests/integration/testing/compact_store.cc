@@ -5,12 +5,14 @@
 #include "rocksdb/db.h"
 #include "rocksdb/options.h"
 #include "rocksdb/table.h"
+#include "services/storage/record_edit.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::testing {
 
 absl::Status CompactStore(const std::string& directory) {
   rocksdb::Options options;
+  options.merge_operator = kv::NewEditOperator();
   options.compression = rocksdb::kNoCompression;
   options.level_compaction_dynamic_level_bytes = true;  // As in the node.
   rocksdb::BlockBasedTableOptions table;

@@ -138,7 +138,10 @@ size_t Port::NextReadSize(size_t size, size_t bytes) const {
 void Port::OnCommit() {
   const uint64_t changes = hub_.route().changes();
   const size_t members = hub_.statistics.members;
-  if (!has_retries_.exchange(false) && changes == committed_changes_ && members == committed_members_) return;
+  const std::pair<uint64_t, uint64_t> permission = hub_.route().permission();
+  const bool may_retry =
+      std::exchange(committed_permission_, permission) != permission && has_retries_.exchange(false);
+  if (!may_retry && changes == committed_changes_ && members == committed_members_) return;
   committed_changes_ = changes;
   committed_members_ = members;
   Post(0, [this] { Refresh(); });

@@ -215,6 +215,7 @@ class Port {
   // Driver's thread only: the values at the latest commit.
   uint64_t committed_changes_ = 0;
   size_t committed_members_ = 1;
+  std::pair<uint64_t, uint64_t> committed_permission_;
 };
 
 // The following functions start a channel.
