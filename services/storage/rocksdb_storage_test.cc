@@ -16,6 +16,7 @@
 #include <fstream>
 #include <memory>
 #include <optional>
+#include <random>
 #include <string>
 #include <thread>
 #include <utility>
@@ -132,6 +133,9 @@ TEST_F(RocksDbStorageTest, DistinguishesTheLatestStateFromAnOlderCopy) {
   EXPECT_TRUE(reopened_is_latest()) << "the store has not changed since";
   Put("x", "2");
   EXPECT_TRUE(reopened_is_latest());
+  storage_->UnmarkLatest();
+  EXPECT_FALSE(reopened_is_latest()) << "writes may have left without their commit";
+  storage_->MarkLatest();
 
   storage_.reset();
   const std::string latest = directory_ + "_latest";
@@ -544,6 +548,43 @@ TEST_F(RocksDbStorageTest, AReadWithoutTheDiskIsRightOrFails) {
     if (value) EXPECT_EQ(memory->Snapshot()->Get(Space::kData, key).value(), value);
   }
   EXPECT_GT(failures, 10);
+}
+
+// The cache is too small for all pages, and the memtable for all writes.
+TEST_F(RocksDbStorageTest, EditsOfPagesTakeLittleRoomAndGiveTheSameValues) {
+  constexpr size_t kPageBytes = 2000;
+  const RocksDbOptions options = {.record_cache_bytes = 1 << 20, .memtable_bytes = 1 << 20};
+  Open(options);
+  std::vector<std::string> pages;
+  std::minstd_rand random;
+  const auto write = [&](size_t count, size_t among) {
+    WriteBatch batch;
+    for (; count > 0; --count) {
+      const size_t number = random() % among;
+      pages[number].replace(random() % (kPageBytes - 8), 8, RandomBytes(8, random()));
+      if (random() % 50 == 0) batch.Remove(Space::kIndex, absl::StrCat(number));
+      batch.Put(Space::kIndex, absl::StrCat(number), pages[number]);
+    }
+    ASSERT_TRUE(storage_->Commit(batch, Durability::kInterval).ok());
+  };
+  for (int number = 0; number < 1000; ++number) pages.push_back(RandomBytes(kPageBytes, number));
+  for (int i = 0; i < 500; ++i) write(1, /*among=*/5);
+  EXPECT_LT(fs::file_size(FilesEndingIn(directory_, ".log").at(0)), 500 * kPageBytes / 5);
+
+  for (int i = 0; i < 3000; ++i) write(10, /*among=*/i % 2 == 0 ? 20 : pages.size());
+  const std::vector<std::string> earlier = pages;
+  std::unique_ptr<StoreReader> snapshot = storage_->Snapshot();
+  for (int i = 0; i < 100; ++i) write(10, /*among=*/100);
+  for (size_t number = 0; number < pages.size(); ++number)
+    ASSERT_EQ(snapshot->Get(Space::kIndex, absl::StrCat(number)).value(), earlier[number]);
+  snapshot.reset();
+  Open(options);
+  bool needs_disk = false;
+  const std::unique_ptr<Store> memory = storage_->WithoutDisk(&needs_disk);
+  for (size_t number = 0; number < pages.size(); ++number) {
+    ASSERT_EQ(memory->Get(Space::kIndex, absl::StrCat(number)).value_or(pages[number]), pages[number]);
+    ASSERT_EQ(storage_->Get(Space::kIndex, absl::StrCat(number)).value(), pages[number]);
+  }
 }
 
 TEST_F(RocksDbStorageTest, ScratchSpaceHasNoName) {

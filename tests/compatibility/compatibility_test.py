@@ -13,7 +13,7 @@ from tests.compatibility.contents import CLUSTER, answer_to, contents_of
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, start, wait_for
 
 # docs/upgrades.md says how to move their data.
-RELEASES_WITH_ANOTHER_STORE = {"1.0.0-rc.2"}
+RELEASES_WITH_ANOTHER_STORE = {"1.0.0-rc.2", "1.0.0-rc.3"}
 
 
 class FixtureTests:

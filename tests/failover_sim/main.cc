@@ -96,6 +96,7 @@ sim::MutationTable FailoverMutations() {
       {"claim-outlasts-return", {"linearizable"}, kWitnessSeeds + 1},
       {"release-without-echo", {"linearizable"}, kWitnessSeeds + 1},
       {"name-outlasts-lost-tail", {"linearizable"}, kWitnessSeeds + 1},
+      {"early-sync-keeps-mark", {"linearizable"}, kWitnessSeeds + 1},
       {"claims-do-not-fence", {"linearizable"}, kWitnessSeeds + 1},
       {"candidate-confirms", {"linearizable"}, kWitnessSeeds + 1},
       {"reply-without-claim", {"linearizable"}, kWitnessSeeds + 1},

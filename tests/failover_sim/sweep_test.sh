@@ -12,6 +12,7 @@ grep -q 'a write waits for the backlog' <<<"$counts"
 grep -q 'an event has several frames' <<<"$counts"
 grep -q 'an in-sync replica refuses a catch-up' <<<"$counts"
 grep -q 'a power failure removes a write that a replica has' <<<"$counts"
+grep -q 'a crash loses a batch whose Sync has left' <<<"$counts"
 grep -q 'writes in ledger' <<<"$counts"
 grep -q 'a client restores losers' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.

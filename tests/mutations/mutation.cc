@@ -284,6 +284,8 @@ constexpr Description kAll[] = {
      "A primary names both nodes without a fresh echo of its replica."},
     {Mutation::kNameOutlastsLostTail, Part::kFailover, "name-outlasts-lost-tail",
      "A primary that has lost power claims, although its replica may have later writes."},
+    {Mutation::kEarlySyncKeepsMark, Part::kFailover, "early-sync-keeps-mark",
+     "A store counts as the latest, although a Sync has left before its commit."},
     {Mutation::kClaimsDoNotFence, Part::kFailover, "claims-do-not-fence",
      "A node that has served alone takes its peer's unconfirmed writes."},
     {Mutation::kCandidateConfirms, Part::kFailover, "candidate-confirms",

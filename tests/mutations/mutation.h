@@ -164,6 +164,7 @@ enum class Mutation {
   kClaimOutlastsReturn,
   kReleaseWithoutEcho,
   kNameOutlastsLostTail,
+  kEarlySyncKeepsMark,
   kClaimsDoNotFence,
   kCandidateConfirms,
   kReplyWithoutClaim,

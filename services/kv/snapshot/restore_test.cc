@@ -88,15 +88,13 @@ TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
   EXPECT_EQ(testing::Audit(storage), "");
   EXPECT_EQ(testing::Dump(storage, testing::Tombstones::kIncluded),
             testing::Dump(source.storage(), testing::Tombstones::kIncluded));
-  for (const Space space : {Space::kTombstones, Space::kExpiries}) {
-    const auto restored = storage.Scan(space, "", "");
-    const auto original = source.storage().Scan(space, "", "");
-    for (; original->Valid(); original->Next(), restored->Next()) {
-      ASSERT_TRUE(restored->Valid());
-      EXPECT_EQ(restored->key(), original->key());
-    }
-    EXPECT_FALSE(restored->Valid());
+  const auto restored = storage.Scan(Space::kExpiries, "", "");
+  const auto original = source.storage().Scan(Space::kExpiries, "", "");
+  for (; original->Valid(); original->Next(), restored->Next()) {
+    ASSERT_TRUE(restored->Valid());
+    EXPECT_EQ(restored->key(), original->key());
   }
+  EXPECT_FALSE(restored->Valid());
 }
 
 TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {

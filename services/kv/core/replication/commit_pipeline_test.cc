@@ -27,6 +27,11 @@ class PipelineTest : public ::testing::Test {
       EXPECT_EQ(durability, Durability::kInterval) << "a commit must not wait for the disk";
       return MemoryStorage::Commit(batch, durability);
     }
+    void MarkLatest() override { is_latest = true; }
+    void UnmarkLatest() override { is_latest = false; }
+
+   public:
+    bool is_latest = false;
   };
 
   void Open(Durability durability) {
@@ -266,6 +271,26 @@ TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
     replica_->Propose(Put());
   });
   EXPECT_EQ(Sendable(), "push");
+}
+
+TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest) {
+  Start(Durability::kSync);
+  const size_t large_bytes = replica_->options().window_bytes;
+  const auto early_syncs_of = [&](const Proposal& proposal) {
+    Output output = OutputOf([&] { replica_->Propose(proposal); });
+    const size_t count = pipeline_->TakeEarlySyncs(&output).size();
+    EXPECT_EQ(storage_.is_latest, count == 0);
+    Commit(std::move(output));
+    EXPECT_TRUE(storage_.is_latest);
+    Flush();
+    EXPECT_EQ(Sendable(), count == 0 ? kAll : "sync confirmation answer reply");
+    return count;
+  };
+  EXPECT_EQ(early_syncs_of(Put()), 0u);
+  Proposal large = Put(large_bytes);
+  EXPECT_EQ(early_syncs_of(large), 1u);
+  large.request_id = "unrepeatable";
+  EXPECT_EQ(early_syncs_of(large), 0u);
 }
 
 TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {

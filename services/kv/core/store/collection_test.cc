@@ -263,6 +263,30 @@ TEST_F(CollectionTest, NoKindScansTheStoreOrReadsRemovedElements) {
   ExpectConverged();
 }
 
+class RetainingCollectionTest : public testing::TransactionTest {
+ protected:
+  RetainingCollectionTest() : TransactionTest(testing::Tuning{.tombstone_retention_ms = kHourMs}) {}
+};
+
+TEST_F(RetainingCollectionTest, TheTombstonesOfElementsGoOnceTheyAreStableAndEndNoWatch) {
+  const auto members = [](Transaction* t) { return t->Open("k", Value::Kind::kSet); };
+  Transact(0, {[&](Transaction* t) { members(t)->Put("a", {}); },
+               [&](Transaction* t) { members(t)->Put("b", {}); }});
+  cluster_.Pause(1);
+  Transact(0, {[](Transaction* t) { t->Delete("plain"); }, [&](Transaction* t) { members(t)->Remove("a"); }});
+  Settle();
+  EXPECT_EQ(cluster_.replica(0).data_state().tombstones, 2u);
+  cluster_.MendAll();
+  Settle();
+  for (const testing::NodeIndex node : {0, 1}) {
+    const DataState& state = cluster_.replica(node).data_state();
+    EXPECT_EQ(state.tombstones, 1u);
+    EXPECT_FALSE(state.gc_watermark.empty()) << "an old disk could bring the element back";
+    EXPECT_TRUE(state.key_gc_watermark.empty());
+    EXPECT_EQ(testing::Audit(cluster_.disk(node)), "");
+  }
+}
+
 TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
   const auto push = [](const char* job) -> Steps {
     return [=](Transaction* t) { t->Open("k", Kind::kList)->Put(t->list_names()->Last(), Text(job).value); };

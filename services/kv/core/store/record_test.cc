@@ -9,6 +9,7 @@
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/store/key_sequence.h"
 #include "services/kv/core/store/record_codec.h"
 
 namespace lamppost::kv {
@@ -188,15 +189,27 @@ TEST(RecordTest, RejectsVarintsOver64Bits) {
   EXPECT_FALSE(other.ok());
 }
 
-TEST(RecordTest, SortsTombstoneKeysByCounterThenKey) {
-  EXPECT_LT(EncodeTombstoneKey(9, "z"), EncodeTombstoneKey(10, "a"));
-  EXPECT_LT(EncodeTombstoneKey(255, "z"), EncodeTombstoneKey(256, "a"));
-  EXPECT_LT(EncodeTombstoneKey(9, "a"), EncodeTombstoneKey(9, "b"));
-  const absl::StatusOr<TombstoneKey> decoded = DecodeTombstoneKey(EncodeTombstoneKey(300, "x"));
-  ASSERT_TRUE(decoded.ok());
-  EXPECT_EQ(decoded->counter, 300u);
-  EXPECT_EQ(decoded->key, "x");
-  EXPECT_EQ(DecodeTombstoneKey("short").status().code(), absl::StatusCode::kDataLoss);
+TEST(RecordTest, SortsListsOfTombstonesByCounter) {
+  EXPECT_LT(EncodeTombstoneListKey(255, /*has_elements=*/true, 9), FirstTombstoneListKey(256));
+  EXPECT_LT(FirstTombstoneListKey(256), EncodeTombstoneListKey(256, /*has_elements=*/false, 0));
+  EXPECT_EQ(DecodeTombstoneList(EncodeTombstoneListKey(300, /*has_elements=*/true, 1), "")->counter, 300u);
+  EXPECT_TRUE(absl::IsDataLoss(DecodeTombstoneList("short", "").status()));
+}
+
+TEST(RecordTest, ASequenceOfKeysRepeatsNoCommonBeginning) {
+  const std::string queue(100, 'q');
+  const std::vector<std::string> keys = {queue,
+                                         EncodeElementKey({queue, Value::Kind::kList, "1"}),
+                                         EncodeElementKey({queue, Value::Kind::kList, "2"}),
+                                         queue,
+                                         "q",
+                                         "other"};
+  std::string bytes;
+  for (KeySequence writer; const std::string& key : keys) writer.Put(key, &bytes);
+  EXPECT_LT(bytes.size(), 130u);
+  const std::string list_key = EncodeTombstoneListKey(1, /*has_elements=*/false, 1);
+  EXPECT_EQ(DecodeTombstoneList(list_key, bytes)->keys, keys);
+  EXPECT_FALSE(DecodeTombstoneList(list_key, "\2\1x").ok()) << "the first key shares a byte";
 }
 
 TEST(RecordTest, RoundTripsMemberRecordsAndRejectsInvalidBytes) {

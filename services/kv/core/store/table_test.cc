@@ -337,14 +337,39 @@ TEST_F(TableTest, AnEmptyCollectionStaysUncountedWhenItsEntryMoves) {
   EXPECT_EQ(table_.CountKeys(1001, SIZE_MAX).Of(0).keys, 0);
 }
 
-TEST_F(TableTest, TheTombstonesOfExpiredValuesShareAnEntryUntilItIsCollected) {
-  Version removal = At(5, std::nullopt);
-  removal.replaces_expired = true;
-  for (const char* key : {"a", "b", "c"}) Apply(key, removal);
+TEST_F(TableTest, AWriteLooksOnlyForElementsThatMayBeStored) {
+  struct Store : MemoryStorage {
+    void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
+                 OnRead on_read) const override {
+      read.insert(read.end(), keys.begin(), keys.end());
+      MemoryStorage::GetMany(space, keys, bytes_max, on_read);
+    }
+    mutable std::vector<std::string> read;
+  } store;
+  Table table(&store, &state_, testing::kLargeLogBytes);
+  const auto of_list = [](absl::string_view name) {
+    return EncodeElementKey({"k", Value::Kind::kList, name});
+  };
+  const auto of_map = [](absl::string_view key) { return EncodeElementKey({key, Value::Kind::kMap, "f"}); };
+  // These tombstones have arrived before their elements and headers.
+  for (const std::string& key : {of_list("b"), of_list("d"), of_map("old")})
+    ASSERT_TRUE(table.Apply(key, At(5, std::nullopt), Arrival()).ok());
+  WriteBatch batch;
+  table.WriteTo(&batch);
+  ASSERT_TRUE(store.Commit(batch, Durability::kSync).ok());
+  table.Committed();
+
+  const std::vector<std::string> keys = {of_list("a"), of_list("b"),  of_list("c"),
+                                         of_list("e"), of_map("new"), of_map("old")};
+  table.PrefetchForWrite(std::vector<absl::string_view>(keys.begin(), keys.end()));
+  EXPECT_EQ(store.read, (std::vector{of_list("b"), of_list("c"), of_map("old")}));
+}
+
+TEST_F(TableTest, TheTombstonesOfACommitShareAListUntilItIsCollected) {
+  for (uint64_t counter = 3; const char* key : {"a", "b", "c"}) Apply(key, At(counter++, std::nullopt));
   Commit();
   const std::unique_ptr<Cursor> list = storage_.Scan(Space::kTombstones, "", "");
-  EXPECT_EQ(DecodeTombstoneEntry(list->key(), list->value())->keys,
-            (std::vector<std::string>{"a", "b", "c"}));
+  EXPECT_EQ(DecodeTombstoneList(list->key(), list->value())->keys, (std::vector<std::string>{"a", "b", "c"}));
   Apply("b", At(5, "concurrent", "B"));
   Commit();
   EXPECT_EQ(table_.tombstones(), 2u);

@@ -91,11 +91,10 @@ TEST(StableHistory, StartsAgainAfterADamagedRecord) {
 
 class TombstoneCollectorTest : public ::testing::Test {
  protected:
-  void Delete(const std::string& key, uint64_t counter) { Remove({key}, counter, /*has_expired=*/false); }
-  void Remove(const std::vector<std::string>& keys, uint64_t counter, bool has_expired) {
+  void Delete(const std::string& key, uint64_t counter) { Remove({key}, counter); }
+  void Remove(const std::vector<std::string>& keys, uint64_t counter) {
     Version tombstone;
     tombstone.timestamp = {counter, {"A", 1}};
-    tombstone.replaces_expired = has_expired;
     for (const std::string& key : keys) ASSERT_TRUE(table_.Apply(key, tombstone, Arrival()).ok());
     collector_.Stored(counter);
     Commit();
@@ -107,11 +106,9 @@ class TombstoneCollectorTest : public ::testing::Test {
     WriteBatch batch;
     collector_.Sweep(
         storage_, &table_, SweepPace(), now_ms, kUnixMs + now_ms, [stable] { return stable; },
-        [&](const TombstoneKey& tombstone) {
-          const std::optional<Timestamp> held = table_.TombstoneOf(tombstone.key).value();
-          if (!held || held->counter != tombstone.counter) return true;
-          collected.push_back(tombstone.key);
-          return table_.Drop(tombstone.key).ok();
+        [&](const std::string& key, const Timestamp&) {
+          collected.push_back(key);
+          return table_.Drop(key).ok();
         },
         &batch);
     Commit(std::move(batch));
@@ -145,11 +142,11 @@ TEST_F(TombstoneCollectorTest, CollectsStableTombstonesEarlyOverTheLimit) {
   EXPECT_EQ(Sweep(0, 4), Keys({"k", "kk"})) << "three are within the limit";
 }
 
-TEST_F(TombstoneCollectorTest, AKeyThatExpiresAgainAndAgainNeitherEndsTheRetentionNorFillsTheIndex) {
+TEST_F(TombstoneCollectorTest, AKeyThatIsDeletedAgainAndAgainNeitherEndsTheRetentionNorFillsTheIndex) {
   Delete("deleted", 1);
-  Remove({"expired", "limit"}, 2, /*has_expired=*/true);
+  Remove({"expired", "limit"}, 2);
   for (uint64_t counter = 3; counter < 50; ++counter) {
-    Remove({"limit"}, counter, /*has_expired=*/true);
+    Remove({"limit"}, counter);
     ASSERT_EQ(Sweep(counter, /*stable=*/counter < 25 ? 0 : counter), Keys());
     ASSERT_LE(table_.outdated_tombstones(), 3u);
   }

@@ -148,12 +148,12 @@ TEST_F(WriteLogTest, ReturnsDataLossForDamagedSegments) {
     EXPECT_TRUE(absl::IsDataLoss(WriteLog(kLimitBytes, &state_).Load(damaged)));
   }
   const auto fail = [](uint64_t, absl::string_view) { ADD_FAILURE() << "the key is incomplete"; };
-  EXPECT_TRUE(absl::IsDataLoss(ReadSegment("\1\5key", fail)));
+  EXPECT_TRUE(absl::IsDataLoss(ReadSegment({"\1\0\5key", 6}, fail)));
 }
 
 TEST_F(WriteLogTest, ALargeEventHasSmallSegmentsOrIsLeftOut) {
   ASSERT_TRUE(Reload(/*bytes_max=*/2'000'000).ok());
-  for (int i = 0; i < 100; ++i) log_->Add(0, 7, std::string(kLongKeyBytes, 'k'));
+  for (int i = 0; i < 100; ++i) log_->Add(0, 7, std::string(kLongKeyBytes, "kl"[i % 2]));
   Commit();
   int keys = 0;
   for (const auto cursor = storage_.Scan(Space::kLog, "", ""); cursor->Valid(); cursor->Next()) {
@@ -164,7 +164,7 @@ TEST_F(WriteLogTest, ALargeEventHasSmallSegmentsOrIsLeftOut) {
   }
   EXPECT_EQ(keys, 100);
   EXPECT_EQ(state_.log_start.At(kA), 0u);
-  for (int i = 0; i < 300; ++i) log_->Add(0, 8, std::string(kLongKeyBytes, 'k'));
+  for (int i = 0; i < 300; ++i) log_->Add(0, 8, std::string(kLongKeyBytes, "kl"[i % 2]));
   Commit();
   EXPECT_EQ(state_.log_start.At(kA), 8u);
 }

@@ -16,6 +16,7 @@ namespace lamppost::kv::testing {
 
 class TransactionTest : public ReplicaTest {
  protected:
+  using ReplicaTest::ReplicaTest;
   using Steps = std::function<void(Transaction*)>;
   static constexpr uint64_t kHourMs = 3'600'000;
 
