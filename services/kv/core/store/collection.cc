@@ -193,10 +193,9 @@ bool Collection::IsRewrite(const std::string& name, const Value& value) const {
   return kind_ == Value::Kind::kSet || (kind_ == Value::Kind::kSortedSet && Find(name) == value);
 }
 
-bool Collection::Write(const std::string& name, std::optional<Value> value,
+bool Collection::Write(const std::string& name, bool existed, std::optional<Value> value,
                        const std::optional<Delta>& delta) {
   if (value) transaction_->Fail(CheckKey(key_));
-  const bool existed = Contains(name);
   if (!transaction_->status().ok() || (!value && !existed)) return false;
   if (!is_touched_ && !(value && existed && IsRewrite(name, *value))) Touch();
   if (!value) --size_;
@@ -220,15 +219,15 @@ bool Collection::Write(const std::string& name, std::optional<Value> value,
 }
 
 bool Collection::Put(const std::string& name, Value value) {
-  return !Write(name, std::move(value), std::nullopt);
+  return !Write(name, Contains(name), std::move(value), std::nullopt);
 }
 
 bool Collection::Remove(const std::string& name) {
-  return Write(name, std::nullopt, std::nullopt);
+  return Write(name, Contains(name), std::nullopt, std::nullopt);
 }
 
 void Collection::Increment(const std::string& name, const Delta& delta, std::string result) {
-  Write(name, Value{Value::Kind::kText, std::move(result)}, delta);
+  Write(name, Contains(name), Value{Value::Kind::kText, std::move(result)}, delta);
 }
 
 absl::StatusOr<int64_t> Collection::IncrementInteger(const std::string& name, int64_t delta) {
@@ -267,18 +266,26 @@ bool Collection::Take() {
     return true;
   });
   if (names.size() < size_) return false;
-  for (const std::string& name : names) Remove(name);
+  for (const std::string& name : names) RemoveFound(name);
   is_taken_ |= !names.empty();
   return true;
 }
 
-// Additions come first, so that a node never sees the collection empty in between.
+// Additions come first, so that a node never sees the collection empty in between. Each of the two kinds is
+// in the natural order, so every node changes its index leaf by leaf.
 void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>& expiry,
                                 std::vector<Operation>* operations) {
   const size_t header = operations->size();
   operations->emplace_back(key_, action::Delete());
   std::vector<Operation> removals;
-  for (auto& [name, change] : changes_) {
+  std::vector<std::pair<uint64_t, decltype(changes_)::pointer>> ordered;
+  ordered.reserve(changes_.size());
+  for (auto& entry : changes_)
+    ordered.emplace_back(IsOrderedByName(kind_) ? 0 : PositionOf(entry.first), &entry);
+  if (!IsOrderedByName(kind_))
+    std::ranges::stable_sort(ordered, {}, [](const auto& each) { return each.first; });
+  for (const auto& [position, entry] : ordered) {
+    auto& [name, change] = *entry;
     transaction_->NoteProgress(1);
     std::string stored_key = EncodeElementKey({key_, kind_, name});
     if (!change.value) {

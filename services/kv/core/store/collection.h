@@ -84,6 +84,8 @@ class Collection {
   bool Put(const std::string& name, Value value);
   // Returns whether the element existed. Removing the last one removes the key's expiry.
   bool Remove(const std::string& name);
+  // The same without a lookup. REQUIRES: a walk has just found the element.
+  void RemoveFound(const std::string& name) { Write(name, /*existed=*/true, std::nullopt, std::nullopt); }
   // Sets the element to `result`, but merges with concurrent increments as `delta`. REQUIRES: the result is
   // the text of the present value, or of 0, plus the delta.
   void Increment(const std::string& name, const Delta& delta, std::string result);
@@ -122,8 +124,9 @@ class Collection {
   void Touch();
   // Whether putting this value leaves an element as it is. REQUIRES: the element exists.
   bool IsRewrite(const std::string& name, const Value& value) const;
-  // Returns whether the element existed.
-  bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
+  // Returns `existed`, or false after an error.
+  bool Write(const std::string& name, bool existed, std::optional<Value> value,
+             const std::optional<Delta>& delta);
   bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
   // Removes all elements if this is a list that the transaction has read completely, and there is memory for
   // the tombstones. Returns whether it has done so.

@@ -185,24 +185,44 @@ absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry) {
   const bool existed = old->has_value();
   if (!existed) ++size_;
   if (kind_ != Value::Kind::kSortedSet) return existed;
-  const std::string tree_key = ScoreTreeKey(generation_, entry.name, value);
-  const std::string old_tree_key = existed ? ScoreTreeKey(generation_, entry.name, **old) : "";
+  std::string tree_key = ScoreTreeKey(generation_, entry.name, value);
+  std::string old_tree_key = existed ? ScoreTreeKey(generation_, entry.name, **old) : "";
   if (tree_key == old_tree_key) return true;
-  absl::Status status = existed ? tree_.Remove(old_tree_key).status() : absl::OkStatus();
-  if (status.ok()) status = tree_.Put(tree_key, "", Weight::kCounted).status();
+  absl::Status status =
+      existed ? ChangeScore({std::move(old_tree_key), /*is_removal=*/true}) : absl::OkStatus();
+  if (status.ok()) status = ChangeScore({std::move(tree_key), /*is_removal=*/false});
   if (!status.ok()) return status;
   return existed;
 }
 
 absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
   if (size_ == 0) return false;
-  absl::StatusOr<std::optional<std::string>> old = tree_.Remove(NaturalTreeKey(generation_, kind_, name));
-  if (old.ok() && !*old) return false;
-  if (old.ok() && kind_ == Value::Kind::kSortedSet)
-    old = tree_.Remove(ScoreTreeKey(generation_, name, **old));
+  const absl::StatusOr<std::optional<std::string>> old =
+      tree_.Remove(NaturalTreeKey(generation_, kind_, name));
   if (!old.ok()) return old.status();
+  if (!*old) return false;
   --size_;
+  if (kind_ != Value::Kind::kSortedSet) return true;
+  const absl::Status status = ChangeScore({ScoreTreeKey(generation_, name, **old), /*is_removal=*/true});
+  if (!status.ok()) return status;
   return true;
+}
+
+absl::Status CollectionIndex::ChangeScore(ScoreChange change) {
+  deferred_.push_back(std::move(change));
+  return defers_scores_ ? absl::OkStatus() : Settle([] {});
+}
+
+absl::Status CollectionIndex::Settle(absl::FunctionRef<void()> on_change) {
+  std::ranges::stable_sort(deferred_, {}, &ScoreChange::tree_key);
+  absl::Status status;
+  for (const auto& [tree_key, is_removal] : std::exchange(deferred_, {})) {
+    if (!status.ok()) break;
+    on_change();
+    status =
+        (is_removal ? tree_.Remove(tree_key) : tree_.Put(tree_key, "", PageTree::Weight::kCounted)).status();
+  }
+  return status;
 }
 
 std::string CollectionIndex::StartGeneration() {

@@ -96,6 +96,11 @@ class CollectionIndex {
   absl::StatusOr<bool> Put(const IndexEntry& entry);
   absl::StatusOr<bool> Remove(absl::string_view name);
 
+  // From now on, the changes of Order::kByScore wait for Settle, which applies them leaf by leaf. Until then,
+  // only Find, Put, Remove, AddStale, ReadStale and walks in the natural order may be used.
+  void DeferScores() { defers_scores_ = true; }
+  absl::Status Settle(absl::FunctionRef<void()> on_change);
+
   // Makes all entries stale, and returns a tree key before them.
   std::string StartGeneration();
   // Adds a stale entry for an element that the index lacks. Returns the tree key of the entry.
@@ -115,10 +120,19 @@ class CollectionIndex {
   CollectionIndex(const CollectionIndex& base, PageTree fork)
       : kind_(base.kind_), generation_(base.generation_), size_(base.size_), tree_(std::move(fork)) {}
 
+  struct ScoreChange {
+    std::string tree_key;
+    bool is_removal;
+  };
+
+  absl::Status ChangeScore(ScoreChange change);
+
   Value::Kind kind_;
   uint64_t generation_;
   uint64_t size_;
   PageTree tree_;
+  bool defers_scores_ = false;
+  std::vector<ScoreChange> deferred_;
 };
 
 }  // namespace lamppost::kv

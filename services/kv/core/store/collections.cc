@@ -67,15 +67,22 @@ Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) 
   CollectionState state;
   if (is_stored) status_.Update(DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state));
   Loaded loaded{std::string(key), kind, {pages_, key, kind, std::move(index)}, std::move(state), is_stored};
+  loaded.index.DeferScores();
   loaded.was_emptied = loaded.IsEmptied();
   loaded.needed_sweep = loaded.NeedsSweep();
   return last_loaded_ = &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
+}
+
+void Collections::Settle(Loaded* collection) {
+  constexpr size_t kStepsForAChange = 16;
+  status_.Update(collection->index.Settle([this] { table_->NoteProgress(kStepsForAChange); }));
 }
 
 const Collections::Loaded* Collections::FindCounted(absl::string_view key, Value::Kind kind) {
   Loaded* const collection = Load(key, kind);
   size_t budget = kRecountBudgetMax;
   Recount(collection, &budget);
+  Settle(collection);
   return collection;
 }
 
@@ -119,6 +126,7 @@ void Collections::AnnounceGrowth(const Loaded& collection) {
 // For an empty index, it only resets the bounds of the writes.
 void Collections::StartGeneration(Loaded* collection) {
   CollectionState& state = collection->state;
+  Settle(collection);
   if (collection->index.size() > 0) {
     NoteStale(collection->index.StartGeneration(), &state);
     state.stale_writes = NewestWrites(state);
@@ -425,6 +433,7 @@ bool Collections::WriteTo(WriteBatch* batch) {
     if (!collection.is_changed) continue;
     has_changes = true;
     table_->NoteProgress(kStepsForACollection);
+    Settle(&collection);
     if (collection.NeedsSweep() != collection.needed_sweep) Schedule(collection, &sweep_lists);
     if (collection.state.has_header || collection.NeedsSweep()) {
       batch->Put(Space::kIndex, prefix, EncodeCollectionState(collection.index.state(), collection.state));

@@ -61,9 +61,9 @@ class Collections {
   const absl::Status& status() const { return status_; }
 
   const std::map<std::string, Loaded, std::less<>>& loaded() const { return loaded_; }
-  // Never null; valid until WriteTo.
+  // Never null; valid until WriteTo. The index may not be settled.
   const Loaded* Find(absl::string_view key, Value::Kind kind) { return Load(key, kind); }
-  // The same, after as much of a recount as a command may wait for.
+  // The same, after as much of a recount as a command may wait for, and with a settled index.
   const Loaded* FindCounted(absl::string_view key, Value::Kind kind);
   // Whether a key with a header of this kind exists, apart from its expiry.
   bool Exists(absl::string_view key, Value::Kind kind);
@@ -97,6 +97,7 @@ class Collections {
 
  private:
   Loaded* Load(absl::string_view key, Value::Kind kind);
+  void Settle(Loaded* collection);
   // Moves a part between the two hashes.
   void Show(const Loaded& collection, const Hash128& part);
   void Hide(const Loaded& collection, const Hash128& part);

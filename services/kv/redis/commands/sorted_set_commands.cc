@@ -262,7 +262,7 @@ Members ReadMembers(const Call& call, const Collection& set, const MemberRange& 
 
 Members TakeMembers(const Call& call, Collection* set, const MemberRange& range) {
   Members members = ReadMembers(call, *set, range);
-  for (const Member& member : members) set->Remove(member.name);
+  for (const Member& member : members) set->RemoveFound(member.name);
   return members;
 }
 
