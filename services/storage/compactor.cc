@@ -13,9 +13,6 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kGarbageBytesMin = uint64_t{4} << 20;
-// While the garbage grows by the first of these at each check, the second one is worth a compaction.
-constexpr uint64_t kChurnBytesMin = uint64_t{1} << 20;
-constexpr uint64_t kChurnGarbageBytesMin = uint64_t{128} << 20;
 // Besides its value, a deleted key leaves deletion markers, over which scans have to skip.
 constexpr uint64_t kDeletionBytes = 256;
 // Between two checks, this many writes are all measured. The samples of further writes get rarer.
@@ -127,10 +124,8 @@ uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
   const bool is_busy =
       PropertyOf(db_, Properties::kNumRunningCompactions) + PropertyOf(db_, Properties::kNumRunningFlushes) >
       0;
-  const uint64_t spare_bytes =
-      is_busy ? std::clamp(spare_bytes_.load(), least_bytes, free_bytes) : least_bytes;
-  spare_bytes_ = spare_bytes;
-  const uint64_t usable_bytes = spare_bytes - std::min(spare_bytes, is_full_ ? reserve_bytes / 16 : 0);
+  spare_bytes_ = is_busy ? std::clamp(spare_bytes_, least_bytes, free_bytes) : least_bytes;
+  const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
   is_losing_room_ = std::exchange(free_bytes_, free_bytes) > free_bytes + kCommitRoomBytes && !is_busy;
   is_full_ = usable_bytes < reserve_bytes;
   return usable_bytes;
@@ -201,11 +196,9 @@ void Compactor::Run() {
     if (growth_bytes == 0) garbage_bytes_ += std::exchange(postponed_bytes, 0);
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
-    const uint64_t tolerated_bytes =
-        growth_bytes >= kChurnBytesMin ? std::min(kChurnGarbageBytesMin, spare_bytes_ / 16) : 0;
     if (is_full_) {
       Reclaim();
-    } else if (bytes >= std::max(kGarbageBytesMin, tolerated_bytes) && ShouldCompact(bytes)) {
+    } else if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
       CompactAll();
       garbage_bytes_ -= bytes;
       previous_bytes = flushed_bytes = 0;

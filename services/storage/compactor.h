@@ -28,8 +28,7 @@ namespace lamppost::kv {
 //   less, and it has stopped growing Flushes the memtable. RocksDB then compacts dense runs of deletions.
 //
 // New keys make RocksDB compact by itself. So garbage that comes with a steady flow of new keys, such as
-// expired sessions, counts only once that flow ends. A small store with a busy queue always has a quarter of
-// garbage. So while the garbage grows fast, the compactor tolerates 128 MiB, or a 16th of the spare room.
+// expired sessions, counts only once that flow ends.
 //
 // Ignores less than 4 MiB, and works at most a tenth of the time. On a full disk, however, it compacts after
 // any write, and without a pause after many. It begins only once the free space has stopped falling: another
@@ -73,8 +72,8 @@ class Compactor {
   std::atomic<uint64_t> new_bytes_{0};  // Of new keys, since the latest check.
   std::atomic<uint64_t> writes_{0};     // Since the latest check.
   std::atomic<uint64_t> garbage_bytes_{0};
-  uint64_t free_bytes_ = 0;  // At the latest CheckSpace. Committing thread only.
-  std::atomic<uint64_t> spare_bytes_{0};
+  uint64_t free_bytes_ = 0;   // At the latest CheckSpace. Committing thread only.
+  uint64_t spare_bytes_ = 0;  // The same.
   std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.

@@ -104,24 +104,6 @@ TEST_F(CompactorTest, WritesNoTableWhileAnotherProgramFillsTheDisk) {
   EXPECT_TRUE(ShrinksTo(2 * kLargeBytes)) << FileBytes();
 }
 
-// All writes fit into the memtable, so only the compactor could create a table.
-TEST_F(CompactorTest, ToleratesFastGrowingGarbageWhileTheDiskHasRoom) {
-  constexpr int kIntervalMs = 500;
-  Reopen(/*memtable_bytes=*/128 << 20, kIntervalMs);
-  storage_->CheckSpace(uint64_t{10} << 30, /*reserve_bytes=*/64 << 20);
-  bool was_steady = true;
-  for (int round = 0; round < 30; ++round) {
-    const absl::Time began = absl::Now();
-    absl::SleepFor(absl::Milliseconds(kIntervalMs / 10));
-    // Values that shrink are garbage, and no new keys.
-    Write("large", 20, kLargeBytes);
-    Write("large", 20, 1);
-    was_steady &= absl::Now() - began < absl::Milliseconds(kIntervalMs / 2);
-  }
-  EXPECT_FALSE(was_steady && HasTable());
-  EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
-}
-
 // The deletions alone would exceed the compactor's threshold. All writes fit into the memtable, so only the
 // compactor could create a table.
 TEST_F(CompactorTest, WaitsForTheEndOfASteadyFlowOfNewAndDeletedKeys) {

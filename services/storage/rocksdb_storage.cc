@@ -213,8 +213,8 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   // Compacts a table with a long run of deletions at once, because each scan would have to skip over the run.
   db.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(
       /*sliding_window_size=*/16384, /*deletion_trigger=*/15000));
-  // The tables of a flush are soon compacted, so compressing them would only cost time.
-  db.compression_per_level = {rocksdb::kNoCompression, BestCompression()};
+  db.compression =
+      BestCompression();  // Also for a flush, where it costs no more than the bytes that it saves.
   db.max_compaction_bytes = Compactor::kRoomBytesMax / 4 * 3;  // RocksDB may exceed it by a table or two.
   db.max_background_jobs = 2;
   db.max_open_files = std::min(options.open_files_max, static_cast<int>(DescriptorsMax() / 8));
