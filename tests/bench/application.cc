@@ -5,8 +5,10 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/files.h"
+#include "tests/bench/jobs.h"
 #include "tests/bench/page.h"
 #include "tests/bench/redis_calls.h"
 
@@ -26,21 +28,34 @@ class ApplicationBench {
         options_(report->options),
         disk_(options_.disk_library, directory + "/disk") {}
 
-  absl::Status Run() {
-    absl::Status status = AddRedis("everysec");
-    if (status.ok()) status = AddRedis("always");
-    if (status.ok()) status = AddNodes("sync");
+  absl::Status RunPages() {
+    absl::Status status = StartServers();
     if (status.ok()) status = AddNodes("interval");
     if (status.ok()) status = Measure(&report_->pages);
     if (status.ok()) status = disk_.SlowDown();
     if (status.ok()) status = Measure(&report_->pages_with_slow_disk);
     if (status.ok() && !references_.empty())
       status = CompareWrites(*references_.at("always"), nodes_.at("sync"));
-    for (const auto& [durability, nodes] : nodes_) {
-      if (status.ok()) status = CheckEpoch(nodes);
-      status.Update(nodes.cluster->Stop());
-    }
-    return status;
+    return StopNodes("page", status);
+  }
+
+  absl::Status RunBullmq(const std::string& client) {
+    absl::Status status = StartServers();
+    if (status.ok()) status = disk_.SlowDown();
+    if (!status.ok()) return status;
+    const auto results =
+        MeasureBullmq(JobServers(), {options_.pairs, options_.bullmq_jobs}, client, directory_);
+    if (results.ok()) report_->bullmq = *results;
+    return StopNodes("bullmq", results.status());
+  }
+
+  absl::Status RunBacklog() {
+    absl::Status status = StartServers();
+    if (status.ok()) status = disk_.SlowDown();
+    if (!status.ok()) return status;
+    const auto results = MeasureBacklog(JobServers(), {options_.pairs, options_.backlog_jobs});
+    if (results.ok()) report_->backlog = *results;
+    return StopNodes("backlog", results.status());
   }
 
  private:
@@ -49,6 +64,38 @@ class ApplicationBench {
     int primary = 0;
     uint64_t epoch = 0;
   };
+
+  absl::Status StartServers() {
+    absl::Status status = AddRedis("everysec");
+    if (status.ok()) status = AddRedis("always");
+    return status.ok() ? AddNodes("sync") : status;
+  }
+
+  // Returns the first error, beginning with `status`.
+  absl::Status StopNodes(const std::string& part, absl::Status status) {
+    for (const auto& [durability, nodes] : nodes_) {
+      if (status.ok()) status = CheckEpoch(part, nodes);
+      status.Update(nodes.cluster->Stop());
+    }
+    return status;
+  }
+
+  std::vector<JobServer> JobServers() const {
+    std::vector<JobServer> servers;
+    for (const auto& [appendfsync, pair] : references_) {
+      RedisServers* const redis = pair.get();
+      servers.push_back({"Redis, " + appendfsync, redis->master_port(),
+                         [redis] { return redis->CpuSeconds(); }, [redis] { return redis->WrittenBytes(); },
+                         [redis] { return redis->WaitConverged(); }});
+    }
+    const Nodes& nodes = nodes_.at("sync");
+    Cluster* const cluster = nodes.cluster.get();
+    servers.push_back({"sync, at the primary", cluster->redis_port(nodes.primary),
+                       [cluster] { return cluster->CpuSeconds(); },
+                       [cluster] { return cluster->WrittenBytes(); },
+                       [cluster] { return cluster->WaitConverged(kApplicationConvergeMs); }});
+    return servers;
+  }
 
   absl::Status AddRedis(const std::string& appendfsync) {
     if (redis_.server.empty()) return absl::OkStatus();
@@ -102,12 +149,12 @@ class ApplicationBench {
   }
 
   // A primary that has dropped its replica would look faster than it is.
-  absl::Status CheckEpoch(const Nodes& nodes) {
+  absl::Status CheckEpoch(const std::string& part, const Nodes& nodes) {
     const auto state = nodes.cluster->Status(nodes.primary);
     if (state.ok() && state->redis().epoch() != nodes.epoch) {
       report_->notes.push_back(
-          "The results of the part page are invalid, because the in-sync set has changed: " +
-          state->redis().detail());
+          absl::StrCat("The results of the part ", part,
+                       " are invalid, because the in-sync set has changed: ", state->redis().detail()));
     }
     return state.status();
   }
@@ -124,8 +171,23 @@ class ApplicationBench {
 
 }  // namespace
 
-absl::Status MeasureApplication(const RedisPrograms& redis, const std::string& directory, Report* report) {
-  return ApplicationBench(redis, directory, report).Run();
+absl::Status MeasureWebApplication(const RedisPrograms& redis, const std::string& directory, Report* report) {
+  return ApplicationBench(redis, directory, report).RunPages();
+}
+
+absl::Status MeasureJobQueues(const RedisPrograms& redis, const std::string& directory, Report* report) {
+  const Parts& parts = report->options.parts;
+  const std::string client = FindProgram("bullmq.mjs");
+  absl::Status status;
+  if (parts.bullmq && client.empty()) {
+    report->notes.push_back(
+        "BullMQ: skipped, because it needs Node.js 20 or later, npm, and the npm registry");
+  } else if (parts.bullmq) {
+    status = ApplicationBench(redis, directory + "/bullmq", report).RunBullmq(client);
+  }
+  if (status.ok() && parts.backlog)
+    status = ApplicationBench(redis, directory + "/backlog", report).RunBacklog();
+  return status;
 }
 
 }  // namespace lamppost::bench

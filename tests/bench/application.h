@@ -1,4 +1,7 @@
-// Measures how long an application waits for two nodes and for Redis, without and with a slower disk.
+// Measures how long an application waits for two nodes and for Redis.
+//
+// Each function starts its own servers below `directory`, and adds its results to the report. If the paths of
+// Redis are empty, it measures only the nodes.
 #ifndef LAMPPOST_TESTS_BENCH_APPLICATION_H_
 #define LAMPPOST_TESTS_BENCH_APPLICATION_H_
 
@@ -10,9 +13,11 @@
 
 namespace lamppost::bench {
 
-// Starts its own servers below `directory`. Adds the pages to the report, and the ratio of writes that wait
-// for two slower disks. If the paths of Redis are empty, measures only the pages of the nodes.
-absl::Status MeasureApplication(const RedisPrograms& redis, const std::string& directory, Report* report);
+// Pages without and with a slower disk, and the ratio of writes that wait for two slower disks.
+absl::Status MeasureWebApplication(const RedisPrograms& redis, const std::string& directory, Report* report);
+
+// The selected ones of the parts bullmq and backlog, with a slower disk.
+absl::Status MeasureJobQueues(const RedisPrograms& redis, const std::string& directory, Report* report);
 
 }  // namespace lamppost::bench
 

@@ -114,6 +114,12 @@ double Cluster::CpuSeconds() const {
   return seconds;
 }
 
+uint64_t Cluster::WrittenBytes() const {
+  uint64_t bytes = 0;
+  for (const auto& process : processes_) bytes += process ? BytesWrittenBy(process->pid()) : 0;
+  return bytes;
+}
+
 std::string Cluster::Target(int node) const {
   return HostPort(ports_[node]);
 }

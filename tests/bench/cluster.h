@@ -47,6 +47,7 @@ class Cluster {
   const testing::Process& process(int node) const { return *processes_[node]; }
   // Of all running nodes.
   double CpuSeconds() const;
+  uint64_t WrittenBytes() const;
   absl::StatusOr<kv::v1::StatusResponse> Status(int node);
 
   // Polls the node's status until `wanted` returns true. `condition` completes the error "node A is not …".

@@ -52,6 +52,15 @@ uint64_t FileBytes(const std::string& directory) {
   return bytes;
 }
 
+uint64_t BytesWrittenBy(pid_t pid) {
+  std::ifstream counters(absl::StrCat("/proc/", pid, "/io"));
+  std::string name;
+  for (uint64_t count = 0; counters >> name >> count;) {
+    if (name == "write_bytes:") return count;
+  }
+  return 0;
+}
+
 std::string FindProgram(const std::string& name) {
   const char* path = std::getenv("PATH");
   if (path == nullptr) return "";

@@ -1,6 +1,8 @@
-// Temporary directories, their sizes, a slower disk, and programs on the PATH.
+// Temporary directories, their sizes, the writes of a process, a slower disk, and programs on the PATH.
 #ifndef LAMPPOST_TESTS_BENCH_FILES_H_
 #define LAMPPOST_TESTS_BENCH_FILES_H_
+
+#include <sys/types.h>
 
 #include <cstdint>
 #include <map>
@@ -46,6 +48,9 @@ class SlowDisk {
 // Returns the total size of the files below the directory. Allocated blocks would be misleading, because a
 // log has far more of them than it has content.
 uint64_t FileBytes(const std::string& directory);
+
+// Returns the bytes that the process has caused to be written to disks, or 0 if the system does not tell.
+uint64_t BytesWrittenBy(pid_t pid);
 
 // Returns the path of a program on the PATH, or an empty string.
 std::string FindProgram(const std::string& name);

@@ -15,11 +15,15 @@ struct QuickLimits {
   int64_t churn_ms = 8000;
   uint64_t members = 100'000;
   uint64_t jobs = 100'000;
+  uint64_t bullmq_jobs = 2000;
+  uint64_t backlog_jobs = 20'000;
 };
 
 const std::map<std::string, bool Parts::*>& PartNames() {
   static const auto* const names =
       new std::map<std::string, bool Parts::*>{{"page", &Parts::page},
+                                               {"bullmq", &Parts::bullmq},
+                                               {"backlog", &Parts::backlog},
                                                {"idle", &Parts::idle},
                                                {"put-sync", &Parts::put_sync},
                                                {"get", &Parts::get},
@@ -56,6 +60,8 @@ void UseQuick(const CLI::App& app, Options* options) {
   if (app.count("--catch-up-keys") == 0) options->catch_up_keys = quick.catch_up_keys;
   if (app.count("--members") == 0) options->members = quick.members;
   if (app.count("--jobs") == 0) options->jobs = quick.jobs;
+  if (app.count("--bullmq-jobs") == 0) options->bullmq_jobs = quick.bullmq_jobs;
+  if (app.count("--backlog-jobs") == 0) options->backlog_jobs = quick.backlog_jobs;
   options->churn_ms = quick.churn_ms;
 }
 
@@ -123,6 +129,12 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
                  "Number of jobs that pass through the queue between its measurements")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{1'000'000'000}));
+  app.add_option("--bullmq-jobs", options.bullmq_jobs, "Number of jobs that BullMQ adds and runs in a round")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{100}, uint64_t{100'000}));
+  app.add_option("--backlog-jobs", options.backlog_jobs, "Number of jobs that one script takes or moves")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{100}, uint64_t{10'000'000}));
   CLI::App* const echo_server = app.add_subcommand("echo-server")->group("");
   echo_server->add_option("--port", echo.port)->required();
   echo_server->add_option("--value-bytes", echo.value_bytes)->required();

@@ -12,6 +12,8 @@ namespace lamppost::bench {
 // The parts of a run, in their order. --only selects some of them.
 struct Parts {
   bool page = true;
+  bool bullmq = true;
+  bool backlog = true;
   bool idle = true;
   bool put_sync = true;
   bool get = true;
@@ -49,8 +51,10 @@ struct Options {
   int64_t warm_up_ms = 2000;
   uint64_t catch_up_keys = 1'000'000;
   int64_t churn_ms = 40'000;
-  uint64_t members = 1'000'000;  // Of the large collections.
-  uint64_t jobs = 1'000'000;     // That pass through the queue between its two measurements.
+  uint64_t members = 1'000'000;   // Of the large collections.
+  uint64_t jobs = 1'000'000;      // That pass through the queue between its two measurements.
+  uint64_t bullmq_jobs = 10'000;  // Of a round.
+  uint64_t backlog_jobs = 100'000;
 };
 
 // The hidden subcommand that runs the echo server.

@@ -261,4 +261,10 @@ double RedisServers::CpuSeconds() const {
   return seconds;
 }
 
+uint64_t RedisServers::WrittenBytes() const {
+  uint64_t bytes = 0;
+  for (const auto& process : processes_) bytes += BytesWrittenBy(process->pid());
+  return bytes;
+}
+
 }  // namespace lamppost::bench

@@ -74,6 +74,7 @@ class RedisServers {
   // Waits until all replicas have applied all writes of the master.
   absl::Status WaitConverged();
   double CpuSeconds() const;
+  uint64_t WrittenBytes() const;
   const testing::Process& master() const { return *processes_[0]; }
   int master_port() const { return ports_[0]; }
 

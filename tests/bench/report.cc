@@ -30,6 +30,30 @@ std::string PageLines(const std::string& disk, const std::vector<PageResult>& pa
   return text + "\n";
 }
 
+std::string BullmqLines(const Report& report) {
+  if (report.bullmq.empty()) return "";
+  std::string text = absl::StrFormat(
+      "BULLMQ with %d jobs, with 1 ms added to each fsync\n%-24s %10s %10s %18s %18s\n",
+      report.options.bullmq_jobs, "median", "added/s", "run/s", "servers' us a job", "kB written a job");
+  for (const BullmqResult& result : report.bullmq) {
+    absl::StrAppendFormat(&text, "%-24s %10.0f %10.0f %18.0f %18.1f\n", result.server,
+                          result.added_per_second, result.run_per_second, result.cpu_us_per_job,
+                          result.written_bytes_per_job / 1000);
+  }
+  return text + "\n";
+}
+
+std::string BacklogLines(const Report& report) {
+  if (report.backlog.empty()) return "";
+  std::string text =
+      absl::StrFormat("A BACKLOG of %d jobs in one script, with 1 ms added to each fsync\n%-24s %10s %10s\n",
+                      report.options.backlog_jobs, "median in s", "take", "move");
+  for (const BacklogResult& result : report.backlog)
+    absl::StrAppendFormat(&text, "%-24s %10.2f %10.2f\n", result.server, result.take_seconds,
+                          result.move_seconds);
+  return text + "\n";
+}
+
 // Returns the ratio of the servers' processor time per call.
 std::string ServerTimeRatio(const Ratio& ratio) {
   if (ratio.subject.server_cpu_us == 0 || ratio.base.server_cpu_us == 0) return "-";
@@ -139,6 +163,20 @@ ordered_json Json(const PageResult& page) {
           {"writes_per_second", page.writes_per_second}};
 }
 
+ordered_json Json(const BullmqResult& result) {
+  return {{"server", result.server},
+          {"added_per_second", result.added_per_second},
+          {"run_per_second", result.run_per_second},
+          {"cpu_us_per_job", result.cpu_us_per_job},
+          {"written_bytes_per_job", result.written_bytes_per_job}};
+}
+
+ordered_json Json(const BacklogResult& result) {
+  return {{"server", result.server},
+          {"take_seconds", result.take_seconds},
+          {"move_seconds", result.move_seconds}};
+}
+
 ordered_json Json(const ChurnCost& cost) {
   return {{"keys_per_second", cost.keys_per_second},
           {"cpu_us_per_key", cost.cpu_us_per_key},
@@ -190,7 +228,8 @@ ordered_json Json(const CatchUpResult& c) {
 std::string ToTable(const Report& report) {
   const Options& options = report.options;
   std::string text = PageLines("with 1 ms added to each fsync", report.pages_with_slow_disk) +
-                     PageLines("with the disk of this machine", report.pages);
+                     PageLines("with the disk of this machine", report.pages) + BullmqLines(report) +
+                     BacklogLines(report);
   absl::StrAppendFormat(
       &text,
       "%d nodes, %d channels, %d calls in flight, %d-byte values, 16-byte keys out of %d; "
@@ -220,6 +259,8 @@ std::string ToJson(const Report& report) {
                        {"concurrency", options.concurrency},
                        {"value_bytes", options.value_bytes},
                        {"key_space", options.key_space},
+                       {"bullmq_jobs", options.bullmq_jobs},
+                       {"backlog_jobs", options.backlog_jobs},
                        {"pairs", options.pairs},
                        {"round_ms", options.round_ms},
                        {"processors", report.processors},
@@ -227,6 +268,8 @@ std::string ToJson(const Report& report) {
   for (const PageResult& page : report.pages_with_slow_disk)
     json["pages_with_slow_disk"].push_back(Json(page));
   for (const PageResult& page : report.pages) json["pages"].push_back(Json(page));
+  for (const BullmqResult& result : report.bullmq) json["bullmq"].push_back(Json(result));
+  for (const BacklogResult& result : report.backlog) json["backlog"].push_back(Json(result));
   json["ratios"] = ordered_json::array();
   for (const Ratio& ratio : report.ratios) json["ratios"].push_back(Json(ratio));
   if (report.idle_cpu_percent) json["idle_cpu_percent"] = *report.idle_cpu_percent;

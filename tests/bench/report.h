@@ -9,6 +9,7 @@
 
 #include "tests/bench/catch_up.h"
 #include "tests/bench/churn.h"
+#include "tests/bench/jobs.h"
 #include "tests/bench/options.h"
 #include "tests/bench/page.h"
 #include "tests/bench/pairs.h"
@@ -21,6 +22,8 @@ struct Report {
   double syncs_per_second = 0;  // Consecutive calls of fdatasync for 4 KiB each.
   std::vector<PageResult> pages;
   std::vector<PageResult> pages_with_slow_disk;
+  std::vector<BullmqResult> bullmq;
+  std::vector<BacklogResult> backlog;
   std::vector<Ratio> ratios;
   // The mean processor time of three idle nodes, as a percentage of one processor.
   std::optional<double> idle_cpu_percent;
@@ -30,7 +33,7 @@ struct Report {
   double seconds = 0;              // Of the whole run.
 };
 
-// The pages come first, then the ratios, and then their absolute figures.
+// The pages and the job queues come first, then the ratios, and then their absolute figures.
 std::string ToTable(const Report& report);
 std::string ToJson(const Report& report);
 

@@ -122,6 +122,7 @@ class Runner {
     redis_programs_ = FindRedis();
     if (!options_.baseline_program.empty()) return CompareWithBaseline();
     absl::Status status = MeasurePage();
+    if (status.ok()) status = MeasureJobs();
     if (status.ok()) status = MeasureIdle();
     if (status.ok()) status = StartEcho(own_program);
     if (status.ok()) status = MeasureSyncNodes();
@@ -161,7 +162,13 @@ class Runner {
   absl::Status MeasurePage() {
     if (!options_.parts.page) return absl::OkStatus();
     PrintProgress("a page, without and with a slower disk");
-    return MeasureApplication(redis_programs_, Path("page"), report_);
+    return MeasureWebApplication(redis_programs_, Path("page"), report_);
+  }
+
+  absl::Status MeasureJobs() {
+    if (!options_.parts.bullmq && !options_.parts.backlog) return absl::OkStatus();
+    PrintProgress("job queues, with a slower disk");
+    return MeasureJobQueues(redis_programs_, Path("jobs"), report_);
   }
 
   absl::Status MeasureRedisProtocol() {

@@ -4,7 +4,8 @@
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them. docs/benchmarks.md
 # explains the results. etcd, Redis and HAProxy are measured, too, if they are installed, and Valkey and Kvrocks if
-# micromamba can install them. A full run takes about forty minutes, --quick about twelve, --only page two.
+# micromamba can install them. The part bullmq needs Node.js 20 or later, with npm.
+# A full run takes about forty-five minutes, --quick about thirteen, --only page two.
 # The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -27,6 +28,7 @@ at_exit rm -rf "$work"
 cp "$bin/services/kv/server/lamppost-kv" "$bin/tests/bench/bench" "$bin/tests/support/libdisk.so" "$work"
 find_valkey && ln -s "$VALKEY" "$work"
 find_kvrocks && ln -s "$KVROCKS" "$work"
+find_redis_node && cp tests/bench/bullmq.mjs "$work" && ln -s "${REDIS_NODE%/*}/node_modules" "$work"
 say "measuring: do not use the machine for anything else"
 PATH=$PATH:/usr/sbin:$work "$work/bench" --node-program "$work/lamppost-kv" --disk-library "$work/libdisk.so" \
   --work-dir "$work" "$@"
