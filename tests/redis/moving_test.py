@@ -99,6 +99,21 @@ class FindingsTest(MovingTest):
         self.assertIn("2 calls", found["command DUMP"])
         self.assertIn("maxmemory-policy allkeys-lru", found)
 
+    def test_dry_run_names_large_strings_once_redis_has_counted_a_command_that_rewrites_them(self):
+        self.source.pipeline(("SET", "filter", b"\xff" * MIB), ("SET", "page", "x" * 102_400),
+                             ("SET", "small", "x" * 102_399), ("RPUSH", "list", "x" * MIB))
+        self.move("import", self.redis, "--dry-run")
+        for command in "SETBIT filter 7 1", "BITFIELD filter SET u8 0 255", "APPEND other x", "EXPIRE page 3600":
+            self.source.pipeline("CONFIG RESETSTAT", command)
+            found = self.findings("import", self.redis, "--dry-run")
+            self.assertEqual([key for key in found if not key.startswith("command CONFIG")], ["filter", "page"])
+            self.assertIn(f"has 1024 KiB, which a node rewrites for each {command.split()[0]} of", found["filter"])
+        self.source.pipeline(*[("SET", f"log:{i}", "x" * (200_000 + i)) for i in range(10)])
+        self.assertEqual(list(self.findings("import", self.redis, "--dry-run"))[-11:],
+                         ["filter", *[f"log:{i}" for i in range(9, 0, -1)], "further large strings"])
+        self.node = self.start_node()
+        self.move("import", self.redis)
+
     def test_the_list_of_commands_is_what_a_node_accepts(self):
         listed = subprocess.check_output([PROGRAMS.kv, "--list-redis-commands"], text=True).split()
         self.node = self.start_node()

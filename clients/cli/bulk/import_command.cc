@@ -34,6 +34,7 @@ class Importer {
     for (const int database : databases) {
       if (read.ok()) read = CopyDatabase(database);
     }
+    if (read.ok() && loader_ == nullptr) large_strings_.Report(info, &report_);
     const LoadEnd end = loader_ == nullptr ? LoadEnd() : loader_->Finish();
     const uint64_t keys = loader_ == nullptr ? sent_ : end.lines_written;
     Failure failure = end.status.ok() ? Failure{read} : Failure{end.status, end.outcome};
@@ -88,6 +89,8 @@ class Importer {
       return true;
     }
     for (const std::string& difference : entry.differences) report_.Differs(entry.key, difference);
+    const kv::v1::Value& value = entry.operation.put().value();
+    large_strings_.Add(entry.key, value.text().size() + value.data().size());
     const uint64_t line = sent_ + 1;
     if (entry.part == LinePart::kLast) ++sent_;
     return loader_ == nullptr || loader_->Add(line, std::move(entry.operation), entry.part);
@@ -98,6 +101,7 @@ class Importer {
   const int first_process_number_ = redis_->process_number();
   Loader* const loader_;
   CopyReport report_;
+  LargeStrings large_strings_;
   uint64_t sent_ = 0;
   uint64_t repeated_ = 0;  // Sent by scans that had to start again.
 };

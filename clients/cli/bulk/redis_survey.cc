@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
+#include <iterator>
 #include <map>
 #include <optional>
 #include <set>
@@ -14,6 +15,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/arguments/completion.h"
@@ -25,6 +27,13 @@ namespace {
 constexpr absl::string_view kCommandsOfTools[] = {"acl",          "acl|users",   "client|no-touch",
                                                   "command|docs", "ft._list",    "function|list",
                                                   "hpttl",        "xinfo|groups"};
+
+// For Redis, these commands are cheap on a string of any size.
+constexpr absl::string_view kRewritingCommands[] = {"append", "bitfield", "expire",  "expireat",
+                                                    "getex",  "persist",  "pexpire", "pexpireat",
+                                                    "setbit", "setrange"};
+constexpr size_t kLargeStringKibibytes = 100;
+constexpr size_t kNamedStringsMax = 10;
 
 void ReportLibraries(const RedisReply& libraries, CopyReport* report) {
   for (const RedisReply& library : libraries.elements) {
@@ -173,6 +182,32 @@ void SurveyUse(const RedisInfo& info, CopyReport* report) {
   }
   if (info.Number("number_of_cached_scripts") != 0 && CommandCalls(info).contains("evalsha"))
     report->Differs("cached scripts", "are not copied: clients must load them again after NOSCRIPT");
+}
+
+void LargeStrings::Add(const std::string& key, size_t bytes) {
+  if (bytes < kLargeStringKibibytes << 10) return;
+  largest_.emplace(bytes, key);
+  if (largest_.size() <= kNamedStringsMax) return;
+  largest_.erase(std::prev(largest_.end()));
+  has_more_ = true;
+}
+
+void LargeStrings::Report(const RedisInfo& info, CopyReport* report) const {
+  std::vector<std::string> counted;
+  for (const auto& [name, count] : CommandCalls(info)) {
+    if (std::ranges::count(kRewritingCommands, name) > 0) counted.push_back(absl::AsciiStrToUpper(name));
+  }
+  if (counted.empty()) return;
+  for (const auto& [bytes, key] : largest_) {
+    report->Differs(
+        key, absl::StrCat("has ", bytes >> 10, " KiB, which a node rewrites for each ",
+                          absl::StrJoin(counted, " or "), " of this key; split it if it changes often"));
+  }
+  if (has_more_) {
+    report->Differs(
+        "further large strings",
+        absl::StrCat("have ", kLargeStringKibibytes, " KiB or more, too; only the largest ones are named"));
+  }
 }
 
 }  // namespace lamppost::cli
