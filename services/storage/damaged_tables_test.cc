@@ -275,27 +275,21 @@ TEST_F(DamagedTablesTest, LosesOnlyTheDamagedBlocksOfACompressedTable) {
     written[absl::StrCat(i)] = RandomBytes(i % 40, i) + std::string(i % 300, 'v');
   for (const auto& [key, value] : written) batch.Put(Space::kData, key, value);
   ASSERT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
-  // Each start writes a table, until RocksDB compacts them.
-  for (int i = 0;
-       i < 1000 && (TablesIn(directory_).empty() || fs::file_size(TablesIn(directory_).front()) > 100'000);
-       ++i) {
-    Open();
-    Put(Space::kData, "5", written["5"]);
-    absl::SleepFor(absl::Milliseconds(10 * i));
-    storage_.reset();
-  }
+  Open();  // A start writes a table.
   ASSERT_TRUE(Readable() == written);
-  std::string table;
-  for (const std::string& path : TablesIn(directory_)) {
-    if (table.empty() || fs::file_size(path) > fs::file_size(table)) table = path;
-  }
+  const std::string table = TablesIn(directory_).front();
   const std::string intact = ReadBytes(table);
   ASSERT_LT(intact.size(), 100'000u);
   for (size_t at = 0; at < intact.size(); at += 397) {
     WriteBytes(table, std::string(intact).replace(at, 8, RandomBytes(8, at)));
     const auto values = Readable();
     EXPECT_GT(values.size(), 800u) << at;
-    for (const auto& [key, value] : values) ASSERT_EQ(value, written[key]) << at;
+    size_t doubtful = 0;  // A damaged block may have had later versions of the keys on both sides of it.
+    for (const auto& [key, value] : values) {
+      doubtful += value != written[key];
+      ASSERT_TRUE(value == written[key] || value == written[key] + "?") << at;
+    }
+    EXPECT_LE(doubtful, 2u) << at;
   }
   WriteBytes(table, intact.substr(0, intact.size() / 2));
   EXPECT_GT(Readable().size(), 400u);

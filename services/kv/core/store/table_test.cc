@@ -341,7 +341,7 @@ TEST_F(TableTest, AWriteLooksOnlyForElementsThatMayBeStored) {
   struct Store : MemoryStorage {
     void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
                  OnRead on_read) const override {
-      read.insert(read.end(), keys.begin(), keys.end());
+      for (const absl::string_view key : keys) read.emplace_back(key);
       MemoryStorage::GetMany(space, keys, bytes_max, on_read);
     }
     mutable std::vector<std::string> read;
