@@ -171,6 +171,8 @@ int Supervisor::Run() {
     if (started.ok()) {
       const Closing closing = Serve();
       Close();
+      // The last lines of the log say what to do, even if an earlier line has said the same.
+      if (closing == Closing::kForGood) next_damage_log_ms_ = 0;
       is_vouched = AwaitVoucher(closing);
     } else {
       const int code = Fail("cannot start", started);

@@ -450,9 +450,11 @@ void Sender::FinishRound(OutgoingLink* link, const VersionVector& to) const {
 }
 
 void Sender::GiveUpReading(Peer* peer, const absl::Status& why) {
-  group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id(), ": ", why.message()));
+  // The peer asks again and again, but one line in the log is enough.
+  if (!peer->needs_unreadable_data())
+    group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id(), ": ", why.message()));
   peer->set_needs_unreadable_data(true);
-  members_->Refuse(peer, std::string(why.message()));
+  peer->mutable_link()->BecomeRefused(std::string(why.message()));
 }
 
 // Relays writes of other nodes. A peer normally gets them from their origin. If the peer still lacks writes
