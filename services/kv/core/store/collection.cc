@@ -6,6 +6,7 @@
 #include <deque>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/text.h"
 #include "services/kv/core/store/collection_state.h"
@@ -283,7 +284,7 @@ void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>&
   for (auto& entry : changes_)
     ordered.emplace_back(IsOrderedByName(kind_) ? 0 : PositionOf(entry.first), &entry);
   if (!IsOrderedByName(kind_))
-    std::ranges::stable_sort(ordered, {}, [](const auto& each) { return each.first; });
+    absl::c_stable_sort(ordered, [](const auto& a, const auto& b) { return a.first < b.first; });
   for (const auto& [position, entry] : ordered) {
     auto& [name, change] = *entry;
     transaction_->NoteProgress(1);

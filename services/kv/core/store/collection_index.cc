@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/base/casts.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
@@ -214,7 +215,7 @@ absl::Status CollectionIndex::ChangeScore(ScoreChange change) {
 }
 
 absl::Status CollectionIndex::Settle(absl::FunctionRef<void()> on_change) {
-  std::ranges::stable_sort(deferred_, {}, &ScoreChange::tree_key);
+  absl::c_stable_sort(deferred_, [](const auto& a, const auto& b) { return a.tree_key < b.tree_key; });
   absl::Status status;
   for (const auto& [tree_key, is_removal] : std::exchange(deferred_, {})) {
     if (!status.ok()) break;

@@ -100,7 +100,8 @@ TEST_F(WriteLogTest, StaysWithinItsLimitWithManySmallCommits) {
 }
 
 TEST_F(WriteLogTest, KeepsNothingOfACommitThatExceedsTheLimit) {
-  for (uint64_t counter = 1; counter <= 4; ++counter) log_->Add(0, counter, std::string(kLongKeyBytes, 'k'));
+  for (uint64_t counter = 1; counter <= 4; ++counter)
+    log_->Add(0, counter, std::string(kLongKeyBytes, "kl"[counter % 2]));
   Commit();
   EXPECT_EQ(Segments(), "");
   EXPECT_EQ(state_.log_start, (VersionVector{{kA, 4}}));
