@@ -2,11 +2,12 @@
 
 import collections
 import concurrent.futures
+import shutil
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import ServerTest, make_primary, wait_until_in_sync
-from tests.support.nodes import wait_until_converged
+from tests.redis.servers import INDEPENDENT, ServerTest, make_primary, wait_until_in_sync
+from tests.support.nodes import start, wait_for, wait_until_converged
 
 MIB = 1 << 20
 # For each type: a command that adds an element to KEY, one that counts, and one that removes the element.
@@ -128,6 +129,32 @@ class CollectionsTest(ServerTest):
         trims = ["MAXLEN ~ 451", "MAXLEN ~ 449", "MINID ~ 250", "MAXLEN ~ 0 LIMIT 199", "MAXLEN 220", "MAXLEN ~ 99",
                  "MINID ~ 1000"]
         self.assertEqual(self.client.pipeline(*(f"XTRIM k {trim}" for trim in trims)), [0, 100, 100, 100, 30, 70, 150])
+
+
+class TombstonesTest(ServerTest):
+    def test_pops_cost_no_write_to_another_key_at_a_host_with_an_empty_disk(self):
+        a, b = self.start_pair(*INDEPENDENT, "--clock", "logical")
+        self.connect(a).pipeline("RPUSH queue first", *["RPUSH queue job", "RPOP queue"] * 100)
+        wait_for("A to collect the tombstones", lambda: int(a.json("status").get("tombstones", 0)) == 0)
+        b.stop()
+        shutil.rmtree(b.data)
+        a.call("SADD", "set", "a")
+        a.stop()
+        start(b)
+        wait_for("B to take a write", lambda: not isinstance(b.call("SADD", "set", "b"), Error))
+        b.call("INCRBY", "counter", 10)
+        start(a)
+        wait_until_converged([a, b])
+        self.assertEqual(self.connect(a).pipeline("SMEMBERS set", "GET counter"), [[b"a", b"b"], b"10"])
+
+    def test_the_removal_of_very_many_elements_ends_no_watch(self):
+        node = self.start_node("--redis-command-timeout", "5m")
+        for score in range(30):
+            node.call("EVAL", "for i = 1, 1e4 do redis.call('ZADD', 'z', ARGV[1], ARGV[1] .. ':' .. i) end", 0, score)
+        self.connect(node).pipeline("SET k 1", "ZREMRANGEBYRANK z 1 -1", "DEL k")
+        tombstones = lambda: int(node.json("status").get("tombstones", 0))
+        wait_for("the tombstones of the elements to go", lambda: tombstones() <= 1, timeout_s=300)
+        self.assertEqual(tombstones(), 1)
 
 
 class CutTest(ServerTest):

@@ -20,7 +20,7 @@ std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || output->has_unrepeatable_write ||
                                awaited_by_pushes_ > flushed_;
   if (output->batch.bytes() < replica_->options().window_bytes || waits_for_flush ||
-      !output->trace.points.empty())
+      !output->trace.points.empty() || !replica_->CanCommit())
     return early;
   for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
     const bool is_first = outgoing.peer < peers_.size() && peers_[outgoing.peer].messages.empty();

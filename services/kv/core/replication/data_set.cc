@@ -103,9 +103,10 @@ void DataSet::NoteCollected(absl::string_view key, const Timestamp& tombstone) {
   group_->changes_state = true;
 }
 
-void DataSet::RaiseGcWatermark(const VersionVector& to) {
-  state_.gc_watermark.RaiseAll(to);
-  state_.key_gc_watermark.RaiseAll(to);
+void DataSet::RaiseGcWatermarks(const VersionVector& all, const VersionVector& of_keys) {
+  if (all.IsCoveredBy(state_.gc_watermark) && of_keys.IsCoveredBy(state_.key_gc_watermark)) return;
+  state_.gc_watermark.RaiseAll(all);
+  state_.key_gc_watermark.RaiseAll(of_keys);
   group_->changes_state = true;
 }
 

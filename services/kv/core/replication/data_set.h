@@ -48,9 +48,9 @@ class DataSet {
   // Follows NoteWritten for an undoable write. is_logged: the undo log has it.
   void NoteRedisWrite(const Timestamp& write, bool is_logged);
   void CountPartiallySynced() { ++partially_synced_count_; }
-  // Both raise the GC watermark.
+  // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
   void NoteCollected(absl::string_view key, const Timestamp& tombstone);
-  void RaiseGcWatermark(const VersionVector& to);
+  void RaiseGcWatermarks(const VersionVector& all, const VersionVector& of_keys);
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
   // Raises the node's own entry above the latest known write, so that a node without writes does not delay

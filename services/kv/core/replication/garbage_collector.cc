@@ -42,12 +42,16 @@ void GarbageCollector::LoadTombstoneAges() {
 // A removed node does not hear of new members, so it cannot know what is stable.
 void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
-  // Deleting small values frees no space while their tombstones stay.
-  key_tombstones_.set_tombstones_max(node_->CanStoreAll() ? options_.tombstones_max : 0);
-  for (TombstoneCollector* const collector : {&element_tombstones_, &key_tombstones_}) {
+  const auto sweep = [&](TombstoneCollector* collector) {
     collector->Sweep(*store_, table_, pace_, group_->now_ms, group_->unix_ms, stable,
                      std::bind_front(&GarbageCollector::CollectTombstone, this), &group_->output.batch);
-  }
+  };
+  sweep(&element_tombstones_);
+  // The limit counts the tombstones of elements, too. No watch misses them, so they go first.
+  const uint64_t limit = element_tombstones_.IsSweeping() ? UINT64_MAX : options_.tombstones_max;
+  // Deleting small values frees no space while their tombstones stay.
+  key_tombstones_.set_tombstones_max(node_->CanStoreAll() ? limit : 0);
+  sweep(&key_tombstones_);
 }
 
 // Returns true if the tombstone is gone now. Keeps tombstones of unfinished Syncs, and those that are not

@@ -94,7 +94,7 @@ bool Merger::MayAmendCollectedKey(const KeyedVersion& entry) {
   const Version& version = entry.version;
   if (version.amendments.empty() || version.IsTombstone() || IsSystemKey(entry.key)) return false;
   const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(entry.key);
-  return held.ok() && !*held && !data_->gc_watermark().IsCoveredBy(RaisedBy(version, {}));
+  return held.ok() && !*held && !GcWatermarkFor(entry.key, data_->state()).IsCoveredBy(RaisedBy(version, {}));
 }
 
 // Returns whether the entry is merged after the message. An element always is, because the ledger judges its
@@ -185,7 +185,7 @@ Refusal Merger::MergeFull(const SyncMessage& message, OnLoss on_loss) {
   };
   // Adopts the watermark with the first chunk. From now on, a covered version that is missing here may have
   // been deleted.
-  if (!message.gc_watermark.IsCoveredBy(data_->gc_watermark())) data_->RaiseGcWatermark(message.gc_watermark);
+  data_->RaiseGcWatermarks(message.gc_watermark, message.key_gc_watermark);
   const absl::StatusOr<size_t> dropped = DropUnsent(message);
   if (!dropped.ok()) return failed(dropped.status());
   if (*dropped > kDropsMax) return Refusal::kBusy;
@@ -206,7 +206,7 @@ Refusal Merger::MergeFull(const SyncMessage& message, OnLoss on_loss) {
 void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message) {
   const absl::StatusOr<const Version*> held = table_->Find(key);
   if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
-  if (message.gc_watermark.IsCoveredBy(RaisedBy(**held, {}))) return;
+  if (GcWatermarkFor(key, message).IsCoveredBy(RaisedBy(**held, {}))) return;
   siblings_.emplace(key, Siblings{**held, CollectedTombstone(node_->me(), message.to)});
 }
 

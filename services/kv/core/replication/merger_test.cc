@@ -66,12 +66,14 @@ TEST_F(MergerTest, FullSyncDeletesCoveredKeysThatTheSenderLacks) {
   message.full = KeyRange();
   message.to = {{node_.me(), covered.timestamp.counter}, {kB, 500}};
   message.gc_watermark = {{kB, 400}};
+  message.key_gc_watermark = {{kB, 300}};
   Merge({{"sent", 450}}, message);
   EXPECT_FALSE(Has("covered"));
   EXPECT_TRUE(Has("later")) << "the sender may not know it yet";
   EXPECT_TRUE(Has("sent"));
   EXPECT_TRUE(data_.IsBehindGcWatermark())
       << "the version vector does not cover the sender's GC watermark yet";
+  EXPECT_EQ(data_.state().key_gc_watermark, message.key_gc_watermark) << "a watch from 350 on can resume";
 }
 
 }  // namespace

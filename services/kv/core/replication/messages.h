@@ -77,8 +77,9 @@ struct SyncMessage {
   uint64_t sequence = 0;  // On this link.
   uint64_t birth = 0;     // The incarnation in which the sender's data directory was created; 0: it is empty.
   std::optional<KeyRange> full;
-  VersionVector gc_watermark;   // Of a full Sync: the sender's GC watermark.
-  uint64_t repair_buckets = 0;  // Bit i selects bucket i of the content hash.
+  VersionVector gc_watermark;      // Of a full Sync: the sender's GC watermark.
+  VersionVector key_gc_watermark;  // The same without the tombstones of elements.
+  uint64_t repair_buckets = 0;     // Bit i selects bucket i of the content hash.
   bool wants_buckets = false;
   // Not 0: the sender holds back a message whose MemoryBytesOf is this large.
   uint64_t needed_memory_bytes = 0;

@@ -39,6 +39,7 @@ Refusal CheckFull(const SyncMessage& message, const VersionVector& known) {
   for (const auto& [origin, counter] : message.gc_watermark) {
     if (counter > message.clock.counter || !IsPlausible(origin, known)) return Refusal::kInvalid;
   }
+  if (!message.key_gc_watermark.IsCoveredBy(message.gc_watermark)) return Refusal::kInvalid;
   const std::string* before = nullptr;
   for (const KeyedVersion& entry : EntriesOf(message)) {
     const bool is_within = entry.key >= range.start && (range.end.empty() || entry.key < range.end);

@@ -176,6 +176,8 @@ class Replica {
   // begins, version_vector() describes the committed data. After an error, use neither the replica nor the
   // storage. The storage may consume the batch.
   absl::Status Commit(WriteBatch* batch, Storage* storage);
+  // False if the group has met a damaged index, so that Commit will fail.
+  bool CanCommit() { return data_.table()->collections()->status().ok(); }
 
   // Returns how long the next group may wait for inputs: 0 if there is work to continue, such as the next
   // chunk for a peer, and a few milliseconds while new writes are being collected.

@@ -559,6 +559,9 @@ void Sender::ContinueFull(Peer* peer) {
   message.to = full.to();
   message.full = chunk->range;
   message.gc_watermark = full.gc_watermark();
+  // It may have risen since the snapshot, but then it only claims too much.
+  for (const auto& [origin, counter] : full.gc_watermark())
+    message.key_gc_watermark.Raise(origin, std::min(counter, data_->state().key_gc_watermark.At(origin)));
   SendChunk(peer, std::move(message), chunk->bytes);
   full.RecordChunk(link.last_chunk_sequence(), *chunk);
   if (chunk->last) return FinishRound(&link, full.to());

@@ -170,7 +170,7 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
   }
   absl::StatusOr<Amendments> amendments =
       PrepareAmendment(operation, {*current, step.has_value, unix_ms, data_->version_vector(),
-                                   collector_->stable_counter(), data_->gc_watermark().Max()});
+                                   collector_->stable_counter(), data_->state().key_gc_watermark.Max()});
   if (!amendments.ok()) return amendments.status();
   step.amendments = std::make_unique<Amendments>(*std::move(amendments));
   const auto* change = operation.As<action::ChangeCollection>();

@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/core/value/content_hash.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/coding.h"
@@ -123,6 +124,11 @@ struct DataState {
   // The hash of all stored versions.
   ContentHash StoredHash() const;
 };
+
+// Returns the watermark of a DataState or a full Sync that covers any collected tombstone of this key.
+const VersionVector& GcWatermarkFor(absl::string_view key, const auto& watermarks) {
+  return IsElementKey(key) ? watermarks.gc_watermark : watermarks.key_gc_watermark;
+}
 
 // The replica's state, stored in the same batch as the changes that it describes.
 struct State : LocalState, DataState {};

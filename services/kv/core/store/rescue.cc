@@ -17,9 +17,8 @@ RescueVerdict JudgeRescued(absl::string_view key, const Version& rescued, const 
   if (node.version_vector.Covers(rescued.timestamp) || (held != nullptr && held->Knew(rescued.timestamp)))
     return RescueVerdict::kKnown;
   const VersionVector known = RaisedBy(rescued, applied);
-  const VersionVector& collected = IsElementKey(key) ? node.gc_watermark : node.key_gc_watermark;
   const bool is_latest = held == nullptr
-                             ? collected.IsCoveredBy(known)
+                             ? GcWatermarkFor(key, node).IsCoveredBy(known)
                              : held->timestamp < rescued.timestamp && known.Covers(held->timestamp);
   return is_latest ? RescueVerdict::kLacked : RescueVerdict::kDoubtful;
 }

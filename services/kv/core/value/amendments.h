@@ -77,7 +77,7 @@ struct AmendedKey {
   uint64_t now_unix_ms;
   const VersionVector& version_vector;
   uint64_t stable_counter;     // Horizon::stable, or less.
-  uint64_t collected_counter;  // The highest counter of the GC watermark.
+  uint64_t collected_counter;  // The highest counter of a key's tombstone that has been collected.
 };
 // UNAVAILABLE (FILLING), for a write that would be lost because a part of its collection has not arrived.
 absl::Status ElementsMayFollow(absl::string_view key);

@@ -340,7 +340,8 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
     v1::Frame& frame = *message.mutable_frame();
     return SyncFrame{frame.versions(), frame.part_bytes(), std::move(*frame.mutable_data())};
   }
-  if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark()})) return TooManyOrigins();
+  if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark(), &message.key_gc_watermark()}))
+    return TooManyOrigins();
   SyncMessage sync;
   sync.clock = FromProto(message.clock());
   sync.cluster = message.cluster();
@@ -362,6 +363,7 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
   sync.fence = message.fence();
   if (message.has_full()) sync.full = KeyRange{message.full().start(), message.full().end()};
   sync.gc_watermark = FromProto(message.gc_watermark());
+  sync.key_gc_watermark = FromProto(message.key_gc_watermark());
   sync.repair_buckets = message.repair_buckets();
   sync.wants_buckets = message.wants_buckets();
   sync.needed_memory_bytes = message.needed_memory_bytes();
@@ -420,6 +422,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
     message.mutable_full()->set_end(sync.full->end);
   }
   ToProto(sync.gc_watermark, message.mutable_gc_watermark());
+  ToProto(sync.key_gc_watermark, message.mutable_key_gc_watermark());
   message.set_repair_buckets(sync.repair_buckets);
   message.set_wants_buckets(sync.wants_buckets);
   message.set_needed_memory_bytes(sync.needed_memory_bytes);
