@@ -354,7 +354,7 @@ class Runner {
   RedisPrograms FindRedis() {
     const Parts& parts = options_.parts;
     if (!parts.page && !parts.redis && !parts.bulk_write && !parts.catch_up && !parts.redis_protocol &&
-        !parts.redis_primary)
+        !parts.redis_primary && !parts.bullmq && !parts.backlog)
       return {};
     RedisPrograms programs = {FindProgram("redis-server"), FindProgram("redis-benchmark")};
     if (!programs.server.empty() && !programs.benchmark.empty()) return programs;
