@@ -108,9 +108,11 @@ class FindingsTest(MovingTest):
             found = self.findings("import", self.redis, "--dry-run")
             self.assertEqual([key for key in found if not key.startswith("command CONFIG")], ["filter", "page"])
             self.assertIn(f"has 1024 KiB, which a node rewrites for each {command.split()[0]} of", found["filter"])
-        self.source.pipeline(*[("SET", f"log:{i}", "x" * (200_000 + i)) for i in range(10)])
-        self.assertEqual(list(self.findings("import", self.redis, "--dry-run"))[-11:],
-                         ["filter", *[f"log:{i}" for i in range(9, 0, -1)], "further large strings"])
+        self.source.pipeline(*[("SET", f"log:{i}", "x" * (200_000 + i)) for i in range(100)])
+        found = self.findings("import", self.redis, "--dry-run")
+        self.assertEqual(list(found)[-101:],
+                         ["filter", *[f"log:{i}" for i in range(99, 0, -1)], "further large strings"])
+        self.assertIn("their number is 2", found["further large strings"])
         self.node = self.start_node()
         self.move("import", self.redis)
 

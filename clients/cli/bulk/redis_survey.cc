@@ -33,7 +33,7 @@ constexpr absl::string_view kRewritingCommands[] = {"append", "bitfield", "expir
                                                     "getex",  "persist",  "pexpire", "pexpireat",
                                                     "setbit", "setrange"};
 constexpr size_t kLargeStringKibibytes = 100;
-constexpr size_t kNamedStringsMax = 10;
+constexpr size_t kNamedStringsMax = 100;
 
 void ReportLibraries(const RedisReply& libraries, CopyReport* report) {
   for (const RedisReply& library : libraries.elements) {
@@ -189,7 +189,7 @@ void LargeStrings::Add(const std::string& key, size_t bytes) {
   largest_.emplace(bytes, key);
   if (largest_.size() <= kNamedStringsMax) return;
   largest_.erase(std::prev(largest_.end()));
-  has_more_ = true;
+  ++unnamed_;
 }
 
 void LargeStrings::Report(const RedisInfo& info, CopyReport* report) const {
@@ -199,14 +199,14 @@ void LargeStrings::Report(const RedisInfo& info, CopyReport* report) const {
   }
   if (counted.empty()) return;
   for (const auto& [bytes, key] : largest_) {
-    report->Differs(
-        key, absl::StrCat("has ", bytes >> 10, " KiB, which a node rewrites for each ",
-                          absl::StrJoin(counted, " or "), " of this key; split it if it changes often"));
+    report->Differs(key,
+                    absl::StrCat("has ", bytes >> 10, " KiB, which a node rewrites for each ",
+                                 absl::StrJoin(counted, " or "),
+                                 " of this key; Redis has counted such commands, but perhaps on other keys"));
   }
-  if (has_more_) {
-    report->Differs(
-        "further large strings",
-        absl::StrCat("have ", kLargeStringKibibytes, " KiB or more, too; only the largest ones are named"));
+  if (unnamed_ > 0) {
+    report->Differs("further large strings", absl::StrCat("have ", kLargeStringKibibytes,
+                                                          " KiB or more, too; their number is ", unnamed_));
   }
 }
 

@@ -34,7 +34,7 @@ class LargeStrings {
 
  private:
   std::set<std::pair<size_t, std::string>, std::greater<>> largest_;  // Bytes and key.
-  bool has_more_ = false;
+  size_t unnamed_ = 0;
 };
 
 }  // namespace lamppost::cli
