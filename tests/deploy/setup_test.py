@@ -70,9 +70,9 @@ class ProtectedPairTest(SetupTestCase):
         self.assertRegex(self.at("W", "lamppost health --wait 1h; echo $?"), r"^No verdict: .*ask a node\.\n3\n$")
 
     def test_lost_password_is_replaced(self):
+        self.addCleanup(self.pair.await_everywhere, "PING", "PONG")  # Last, because the primary checks all passwords.
         for node in NODES:
             self.at(node, "cp /etc/lamppost/access /root/access")
-            self.addCleanup(self.pair.await_reply, node, "PING", "PONG")
             self.addCleanup(self.at, node, "cat /root/access >/etc/lamppost/access")
         create, add, remove = blocks_of("two-hosts", "Replace a lost password")
         url = f"redis://app2:{self.pair.perform(create).strip()}@localhost:6379"
@@ -179,7 +179,7 @@ class FreshHostsTest(SetupTestCase):
         secret = invitations_in(self.at("A", SETUP))["B"][1]
         self.assert_refused("B", f"echo {foreign['B'][1]} | {SETUP} --join", "no other node answers with this secret")
         self.assert_refused("B", f"echo {secret[:-1]} | {SETUP} --join", "incomplete")
-        self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "use the command that")
+        self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "was printed for")
         for typo in SETUP.replace("6379", "6380"), SETUP.replace("10.0.0.3", "w.invalid"):
             self.assert_refused("B", f"echo {secret} | {typo} --join", "was printed for")
         self.assert_refused("W", f"echo {foreign['W'][1]} | {SETUP} --join", "the secret is outdated")
