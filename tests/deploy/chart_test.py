@@ -431,6 +431,8 @@ class ClusterTest(NamespaceTest):
                 pod.write_files()
                 search = f"grep -c 'loaded the changed secret' {pod.log}"
                 self.wait_for("the new secret", lambda: int(self.attempt(search).stdout) >= count)
+        for ordinal in range(2):  # gRPC presents the new certificate up to a second later.
+            self.sh(f"kubectl exec lamppost-{ordinal} -- lamppost --timeout 30s scan --count")
         self.assert_converges(2)
 
     def check_growing(self, commands):
