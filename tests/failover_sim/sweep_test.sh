@@ -24,4 +24,5 @@ grep -q 'a node is forced' <<<"$counts"
 grep -q 'a node refuses a call' <<<"$counts"
 grep -q 'a write of the record fails its condition' <<<"$counts"
 "$1" --witness --first 6145 --seeds 1 # A stuck disk and a long timeout leave little time for a claim.
+"$1" --witness --first 1955 --seeds 1 # A replica stays in sync, although each flush takes the whole timeout.
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)
