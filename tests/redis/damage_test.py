@@ -242,7 +242,12 @@ class WithoutWitnessTest(DamageTest):
             is_acknowledged = a.call("DEL", "zone") == 1
         wait_for_log(a, "a commit failed")  # The sweep has reached the block.
         b.start()
-        self.assertEqual(self.rescue(a, b), [])
+        # A opens its store again. Its writes may reach B before the sweep fails once more.
+        wait_for("A to keep or to replace its store", lambda: OWES_WRITES in a.log() or SET_ASIDE in a.log())
+        if SET_ASIDE in a.log():
+            wait_until_in_sync(a, b)
+        else:
+            self.assertEqual(self.rescue(a, b), [])
         self.assertTrue(self.assert_later_writes(a))
         self.assertIn(len(a.call("HKEYS", "zone")), [0] if is_acknowledged else [0, KEYS])
 
