@@ -246,6 +246,10 @@ class WithoutWitnessTest(DamageTest):
         wait_for("A to keep or to replace its store", lambda: OWES_WRITES in a.log() or SET_ASIDE in a.log())
         if SET_ASIDE in a.log():
             wait_until_in_sync(a, b)
+            wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
+            a.cli("rescue", "--all", a.data / "damaged-1", a.folder / "all")
+            rescued = {line["key"] for name in ("all", "all.doubtful") for line in lines_of(a.folder / name)}
+            self.assertLessEqual({"orders", "jobs", "fill"} | (set() if is_acknowledged else {"zone"}), rescued)
         else:
             self.assertEqual(self.rescue(a, b), [])
         self.assertTrue(self.assert_later_writes(a))
