@@ -38,6 +38,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is unreachable from {{ $labels.instance }}"
+      - alert: LamppostPeerGivenUp
+        expr: lamppost_kv_peer_given_up == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has stopped waiting for {{ $labels.peer }}, because its disk ran short"
       - alert: LamppostPeerBehind
         expr: lamppost_kv_peer_lag_seconds > 60
         for: 5m

@@ -225,6 +225,18 @@ tests:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations: {summary: "the hybrid clock of a:1 has led its wall clock by 45s"}
       - {eval_time: 10m, alertname: LamppostClockAhead, exp_alerts: []}
+  - name: LamppostPeerGivenUp fires at once, and ends when the peer returns
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_peer_given_up{job="lamppost-kv", instance="a:1", peer="B"}', values: "0 0 1 1 0x5"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: LamppostPeerGivenUp, exp_alerts: []}
+      - eval_time: 2m
+        alertname: LamppostPeerGivenUp
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: B}
+            exp_annotations: {summary: "a:1 has stopped waiting for B, because its disk ran short"}
+      - {eval_time: 5m, alertname: LamppostPeerGivenUp, exp_alerts: []}
   - name: LamppostStabilityBlocked fires
     interval: 1m
     input_series:

@@ -6,6 +6,8 @@
 #include <vector>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/storage/data_directory.h"
 
@@ -21,6 +23,19 @@ constexpr uint64_t kWritesPerSampleMax = 256;
 constexpr int kPauseFactor = 9;
 // Stays free for the commits during a compaction.
 constexpr uint64_t kCommitRoomBytes = uint64_t{1} << 20;
+
+// The record "garbage" in Space::kMeta.
+constexpr char kEstimateKey[] = "mgarbage";
+static_assert(kEstimateKey[0] == static_cast<char>(Space::kMeta));
+
+// Returns 0 if the record is missing or unreadable.
+uint64_t ReadEstimate(rocksdb::DB* db) {
+  std::string record;
+  uint64_t bytes = 0;
+  return db->Get(rocksdb::ReadOptions(), kEstimateKey, &record).ok() && absl::SimpleAtoi(record, &bytes)
+             ? bytes
+             : 0;
+}
 
 uint64_t PropertyOf(rocksdb::DB* db, const std::string& name) {
   uint64_t value = 0;
@@ -79,7 +94,12 @@ bool HasRoom(rocksdb::DB* db, const std::string& directory, rocksdb::ReadTier ti
 }  // namespace
 
 Compactor::Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval)
-    : db_(db), directory_(std::move(directory)), interval_(interval), thread_([this] { Run(); }) {}
+    : db_(db),
+      directory_(std::move(directory)),
+      interval_(interval),
+      stored_bytes_(ReadEstimate(db)),
+      garbage_bytes_(stored_bytes_),
+      thread_([this] { Run(); }) {}
 
 Compactor::~Compactor() {
   {
@@ -102,6 +122,13 @@ void Compactor::NoteWrite(const StoreReader& store, absl::string_view key,
   // Larger writes trigger RocksDB's own compactions soon enough.
   if (*old && (*old)->size() > 2 * value_bytes.value_or(0))
     uncommitted_bytes_ += writes_per_sample * (*old)->size();
+}
+
+rocksdb::Status Compactor::StageEstimate(rocksdb::WriteBatch* batch) {
+  const uint64_t bytes =
+      (garbage_bytes_ + postponed_bytes_ + uncommitted_bytes_) / kGarbageBytesMin * kGarbageBytesMin;
+  if (std::exchange(stored_bytes_, bytes) == bytes) return rocksdb::Status::OK();
+  return batch->Put(kEstimateKey, absl::StrCat(bytes));
 }
 
 void Compactor::NoteCommit(uint64_t bytes) {
@@ -163,7 +190,7 @@ void Compactor::CompactAll() {
   db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
 }
 
-// Does not rely on the estimate of the garbage, which omits small values and all before the latest start.
+// Does not rely on the estimate of the garbage, which omits small values.
 void Compactor::Reclaim() {
   if (is_losing_room_ || changed_bytes_.exchange(0) == 0) return;
   const auto set_reclaiming = [this](bool is_reclaiming) {
@@ -182,9 +209,8 @@ void Compactor::Reclaim() {
 
 // Ignores errors, because the next commit reports them.
 void Compactor::Run() {
-  uint64_t previous_bytes = 0;   // The garbage at the previous check.
-  uint64_t flushed_bytes = 0;    // The garbage at the latest flush.
-  uint64_t postponed_bytes = 0;  // Garbage that came together with new keys.
+  uint64_t previous_bytes = 0;  // The garbage at the previous check.
+  uint64_t flushed_bytes = 0;   // The garbage at the latest flush.
   absl::Duration worked;
   while (Sleep(std::max(interval_, kPauseFactor * worked))) {
     const absl::Time began = absl::Now();
@@ -192,8 +218,8 @@ void Compactor::Run() {
     const uint64_t growth_bytes = garbage_bytes_ - previous_bytes;
     const uint64_t offset_bytes = std::min(growth_bytes, 2 * new_bytes_.exchange(0));
     garbage_bytes_ -= offset_bytes;
-    postponed_bytes += offset_bytes;
-    if (growth_bytes == 0) garbage_bytes_ += std::exchange(postponed_bytes, 0);
+    postponed_bytes_ += offset_bytes;
+    if (growth_bytes == 0) garbage_bytes_ += postponed_bytes_.exchange(0);
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
     if (is_full_) {

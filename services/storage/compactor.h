@@ -30,6 +30,8 @@ namespace lamppost::kv {
 // New keys make RocksDB compact by itself. So garbage that comes with a steady flow of new keys, such as
 // expired sessions, counts only once that flow ends.
 //
+// The estimate is stored with the commits, so that the room also returns after a restart.
+//
 // Ignores less than 4 MiB, and works at most a tenth of the time. On a full disk, however, it compacts after
 // any write, and without a pause after many. It begins only once the free space has stopped falling: another
 // program could take the room, and a flush that fails stops all writes. Has a thread of its own.
@@ -47,6 +49,9 @@ class Compactor {
 
   // Call it before a key of the data is written. value_bytes: unset for a deletion. Committing thread only.
   void NoteWrite(const StoreReader& store, absl::string_view key, std::optional<size_t> value_bytes);
+  // Call it before the noted writes are committed. Adds the estimate to their batch if it has changed much.
+  // Committing thread only.
+  rocksdb::Status StageEstimate(rocksdb::WriteBatch* batch);
   // Call it after the noted writes have been committed. While a full disk is being compacted, it blocks for
   // up to half a second, so that deletions do not use up the room. Committing thread only.
   void NoteCommit(uint64_t bytes);
@@ -71,9 +76,11 @@ class Compactor {
   uint64_t uncommitted_new_bytes_ = 0;  // Committing thread only.
   std::atomic<uint64_t> new_bytes_{0};  // Of new keys, since the latest check.
   std::atomic<uint64_t> writes_{0};     // Since the latest check.
-  std::atomic<uint64_t> garbage_bytes_{0};
-  uint64_t free_bytes_ = 0;   // At the latest CheckSpace. Committing thread only.
-  uint64_t spare_bytes_ = 0;  // The same.
+  uint64_t stored_bytes_;               // The stored estimate. Committing thread only.
+  std::atomic<uint64_t> garbage_bytes_;
+  std::atomic<uint64_t> postponed_bytes_{0};  // Further garbage, which came together with new keys.
+  uint64_t free_bytes_ = 0;                   // At the latest CheckSpace. Committing thread only.
+  uint64_t spare_bytes_ = 0;                  // The same.
   std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.

@@ -86,6 +86,16 @@ TEST_F(CompactorTest, FreesValuesThatTombstonesOrSmallValuesHaveReplaced) {
   EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
 }
 
+TEST_F(CompactorTest, FreesValuesThatWereDeletedJustBeforeARestart) {
+  Reopen(/*memtable_bytes=*/8 << 20, /*interval_ms=*/3'600'000);
+  Write("large", 256, kLargeBytes);
+  Reopen(/*memtable_bytes=*/8 << 20, /*interval_ms=*/3'600'000);
+  Write("large", 256, 300);
+  ASSERT_GT(FileBytes(), 256 * kLargeBytes);
+  Reopen();
+  EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
+}
+
 TEST_F(CompactorTest, RemovesTheMarkersOfManySmallDeletions) {
   Write("small", 30'000, 20);
   Write("small", 30'000, std::nullopt);

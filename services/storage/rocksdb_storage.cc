@@ -521,6 +521,8 @@ rocksdb::Status RocksDbStorage::Stage(const WriteBatch::Operation& operation) {
 absl::Status RocksDbStorage::WriteStaged(const WriteBatch& cached, Durability durability) {
   rocksdb::WriteOptions options;
   options.sync = durability == Durability::kSync;
+  if (const rocksdb::Status status = compactor_->StageEstimate(&write_batch_); !status.ok())
+    return FinishWrite(status);
   if (is_marked_) {
     const uint64_t committed = db_->GetLatestSequenceNumber();
     mark_->Begin(committed, committed + static_cast<uint64_t>(write_batch_.Count()));

@@ -101,6 +101,12 @@ CallPtr Clients::DrawCall(const Client& client) {
                               .value = absl::StrCat(call->id)});
     return call;
   }
+  // A session with a sliding expiry, which only the side of a cut that serves extends.
+  if (!reads && run_->setup.has_short_disks && run_->random.Percent(30)) {
+    call->commands = {{.kind = Command::Kind::kAdd, .key = "m1", .field = absl::StrCat(call->id % 8)},
+                      {.kind = Command::Kind::kExpire, .key = "m1", .ttl_ms = 4500}};
+    return call;
+  }
   for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
     const auto draw = run_->random.Percent(large_percent_) ? DrawLargeCommand : DrawCommand;
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}

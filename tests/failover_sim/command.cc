@@ -82,6 +82,7 @@ void Change(const Command& command, Transaction* transaction) {
   const uint64_t expiry = ExpiryOf(command, transaction->now_unix_ms());
   switch (command.kind) {
     case Kind::kGet:
+    case Kind::kReap:
       return;
     case Kind::kSetNx:
       if (transaction->Exists(key)) return;
@@ -185,8 +186,8 @@ Command DrawTransfer(const std::string& value, sim::Random* random) {
 }
 
 std::string ToText(const Call& call) {
-  constexpr const char* kNames[] = {"GET",      "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",    "DEL",
-                                    "BLINDDEL", "RENAME", "ADD",   "ADDMANY", "REMOVE", "TRANSFER"};
+  constexpr const char* kNames[] = {"GET",      "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",     "DEL",
+                                    "BLINDDEL", "RENAME", "ADD",   "ADDMANY", "REMOVE", "TRANSFER", "REAP"};
   std::string text = absl::StrCat("#", call.id);
   for (const Command& command : call.commands) {
     absl::StrAppend(&text, " ", kNames[static_cast<size_t>(command.kind)], " ", command.key, command.field);
@@ -226,7 +227,8 @@ std::string Model::Execute(const Call& call, uint64_t unix_ms) {
       AddTo(std::stoll(command.value), &entries_[command.field].fields[""]);
     Change(command, unix_ms, &entry);
     const bool exists = entry.Exists(command.key);
-    if (!is_expired || exists || command.kind == Kind::kBlindDel || command.kind == Kind::kDel)
+    if (!is_expired || exists || command.kind == Kind::kBlindDel || command.kind == Kind::kDel ||
+        command.kind == Kind::kReap)
       stored = exists ? std::move(entry) : Entry();
   }
   return reply;

@@ -29,7 +29,7 @@ struct Command {
   // kGet reads a whole collection, too. So does every other command but kBlindDel, before it writes. kRenew
   // is a SET of the present value with a new expiry. kRename replaces the other key of the type. A list or
   // stream is a queue: it adds at the end, and removes the first. kTransfer moves the amount `value` to the
-  // account `field`.
+  // account `field`. kReap is no client's command: a node removes the key if it has expired.
   enum class Kind {
     kGet,
     kSet,
@@ -43,7 +43,8 @@ struct Command {
     kAdd,
     kAddMany,
     kRemove,
-    kTransfer
+    kTransfer,
+    kReap
   };
 
   Kind kind = Kind::kGet;

@@ -100,6 +100,7 @@ sim::MutationTable FailoverMutations() {
       {"claims-do-not-fence", {"linearizable"}, kWitnessSeeds + 1},
       {"candidate-confirms", {"linearizable"}, kWitnessSeeds + 1},
       {"reply-without-claim", {"linearizable"}, kWitnessSeeds + 1},
+      {"gives-up-without-claim", {"linearizable"}, kWitnessSeeds + 1},
   };
   return table;
 }

@@ -12,6 +12,7 @@
 #include "services/kv/core/store/undo_log.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/limits.h"
 #include "tests/failover_sim/port.h"
 
 namespace lamppost::kv::failover_sim {
@@ -88,6 +89,7 @@ void Node::Start(RedisMode mode) {
   options.window_bytes = setup.window_bytes;
   options.live_gather_bytes = std::min(options.live_gather_bytes, setup.window_bytes);
   options.tombstone_retention_ms = setup.tombstone_retention_ms;
+  options.absence_ms = 200;
   ++process_;
   const auto failover = mode == RedisMode::kPrimary ? std::make_optional(failover_options_) : std::nullopt;
   node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
@@ -102,8 +104,9 @@ void Node::Start(RedisMode mode) {
         cluster_->recorder.OnMerge(index_, key, held, version, replica_->version_vector());
         if (held == version.timestamp && version.arrival.way == Arrival::Way::kWritten)
           run_->Count("event a write shares a header");
-        if (held && version.replaces_expired && version.arrival.way == Arrival::Way::kWritten)
-          CheckSweep(key, *held);
+        if (!held || !version.replaces_expired || version.arrival.way != Arrival::Way::kWritten) return;
+        CheckSweep(key, *held);
+        if (replica_->ExpiresEarly() && IsClientKey(key)) NoteEarlyExpiry(key, version);
       });
   port_ = std::make_unique<Port>(this, cluster_);
   streams_.resize(setup.nodes - 1);
@@ -284,6 +287,17 @@ std::string Node::Read(const CallPtr& call) {
   return Execute(*call, &transaction);
 }
 
+// Such a removal shows at a later primary whose wall clock is behind. So it is a part of the history.
+void Node::NoteEarlyExpiry(const std::string& key, const Version& tombstone) {
+  run_->Count("event a value expires without the peer");
+  run_->Log(NodeId(index_), " removes the expired ", key, " as ", ToString(tombstone.timestamp));
+  const uint64_t unix_ms = tombstone.arrival.unix_ms;
+  cluster_->oracle.NoteEarlyExpiry(key, RaisedBy(tombstone, {}), unix_ms);
+  const CallPtr call = std::make_shared<Call>();
+  call->commands.push_back({.kind = Command::Kind::kReap, .key = key});
+  cluster_->history.Add({call, Tenure(published_.route.version), unix_ms, tombstone.timestamp}, *run_);
+}
+
 void Node::NoteWait(Call* call) const {
   call->is_stale |= call->arrived_ms < long_hang_began_ms_;
 }
@@ -345,7 +359,8 @@ void Node::ReportFreeSpace() {
                          : full_disk_ == Exempt::kDeletionsAndPeers ? kReserveBytes / 2
                          : full_disk_ == Exempt::kDeletions         ? kReserveBytes / 8
                                                                     : 0;
-  if (full_disk_ || node_->is_disk_full()) node_->ReportFreeSpace({bytes, bytes, kReserveBytes});
+  const uint64_t spare_bytes = run_->setup.has_short_disks ? std::min(bytes, 2 * kReserveBytes) : bytes;
+  node_->ReportFreeSpace({bytes, spare_bytes, kReserveBytes});
 }
 
 void Node::ApplyInputs(size_t count) {
@@ -559,6 +574,11 @@ void Node::Dispatch(const Output& output) {
   }
   for (const std::string& warning : output.warnings) {
     run_->Log(NodeId(index_), " warns: ", warning);
+    if (absl::StartsWith(warning, "stops waiting")) {
+      const Node& peer = *cluster_->nodes[NodeAt(0)];
+      const bool is_mutual = peer.is_up() && peer.replica().members().HasGivenUpAny();
+      run_->Count(is_mutual ? "event both nodes give each other up" : "event a node gives up its peer");
+    }
     if (!absl::StrContains(warning, "repairing")) continue;
     run_->Count("event repair");
     if (run_->setup.weather == Weather::kPromised)

@@ -192,6 +192,7 @@ class Node {
   void CallWitness(const WitnessCall& call);
   void Send(CommitPipeline::Sendable sendable);
 
+  void NoteEarlyExpiry(const std::string& key, const Version& tombstone);
   void CheckWhole();
   void CheckUndo(const std::map<std::string, Version>& before, uint64_t first_logged);
   void CheckSweep(const std::string& key, const Timestamp& write);

@@ -13,6 +13,7 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   Setup setup;
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
+  setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});
@@ -54,7 +55,8 @@ Run::Run(Family family, uint64_t seed, std::ostream* log)
   Log("weather ", weather, ", durability ", setup.durability == Durability::kSync ? "sync" : "interval",
       ", delays up to ", setup.delay_max_us, " us, flushes up to ", setup.flush_max_us, " us, clocks up to ",
       setup.wall_skew_max_ms, " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ",
-      setup.window_bytes, " bytes, ", setup.entry_us, " us for a version");
+      setup.window_bytes, " bytes, ", setup.entry_us, " us for a version",
+      setup.has_short_disks ? ", short disks" : "");
 }
 
 void Run::Fail(const std::string& check, const std::string& why) {

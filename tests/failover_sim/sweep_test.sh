@@ -15,12 +15,15 @@ grep -q 'a power failure removes a write that a replica has' <<<"$counts"
 grep -q 'a crash loses a batch whose Sync has left' <<<"$counts"
 grep -q 'writes in ledger' <<<"$counts"
 grep -q 'a client restores losers' <<<"$counts"
+grep -q 'both nodes give each other up' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
 counts=$("$1" --witness --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'check undo' <<<"$counts"
 grep -q 'a node is forced' <<<"$counts"
+grep -q 'a node gives up its peer' <<<"$counts"
+grep -q 'a value expires without the peer' <<<"$counts"
 grep -q 'a node refuses a call' <<<"$counts"
 grep -q 'a write of the record fails its condition' <<<"$counts"
 "$1" --witness --first 6145 --seeds 1 # A stuck disk and a long timeout leave little time for a claim.

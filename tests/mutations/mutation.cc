@@ -292,6 +292,8 @@ constexpr Description kAll[] = {
      "A node with a witness empties its undo log in an election."},
     {Mutation::kReplyWithoutClaim, Part::kFailover, "reply-without-claim",
      "A primary that has dropped its replica replies without a claim."},
+    {Mutation::kGivesUpWithoutClaim, Part::kFailover, "gives-up-without-claim",
+     "A node with a short disk gives up its peer although it has no claim."},
     {Mutation::kBusyPeerIsAbsent, Part::kFailover, "busy-peer-is-absent",
      "A node that starts gives up on a peer that is in a long step."},
     {Mutation::kDroppedReplicaClaims, Part::kFailover, "dropped-replica-claims",

@@ -168,6 +168,7 @@ enum class Mutation {
   kClaimsDoNotFence,
   kCandidateConfirms,
   kReplyWithoutClaim,
+  kGivesUpWithoutClaim,
   kBusyPeerIsAbsent,
   kDroppedReplicaClaims,
   kEndedElementsVanish,

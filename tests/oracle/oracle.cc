@@ -113,6 +113,7 @@ class Oracle::Trial {
   bool IsRemovedInTransit(const Case& accused) const;
   bool HasLostAfterExpiry(const Case& accused) const;
   bool IsReplacedAfterExpiry(const Case& accused) const;
+  bool HasExpiredEarly(const Case& accused) const;
 
   const Oracle& oracle_;
   absl::flat_hash_map<Place, File> files_;
@@ -138,7 +139,8 @@ const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Exemptions() {
                                                 {"equal-value", &Trial::HasEqualRival},
                                                 {"replaced-after-expiry", &Trial::IsReplacedAfterExpiry},
                                                 {"lost-after-expiry", &Trial::HasLostAfterExpiry},
-                                                {"removed-in-transit", &Trial::IsRemovedInTransit}};
+                                                {"removed-in-transit", &Trial::IsRemovedInTransit},
+                                                {"expired-without-member", &Trial::HasExpiredEarly}};
   return kExemptions;
 }
 
@@ -392,6 +394,25 @@ bool Oracle::Trial::HasLostAfterExpiry(const Case& accused) const {
            };
            return is_known(accused.write) && HasExpiredBy(accused, merge.second.second, is_known);
          });
+}
+
+// A node that did not wait for all members has removed the value, which had expired by the writes that the
+// node knew. The write is a part of that value, or has put the same string again with a later expiry.
+bool Oracle::Trial::HasExpiredEarly(const Case& accused) const {
+  const auto [first, end] = oracle_.early_expiries_.equal_range(accused.write.key);
+  return std::any_of(first, end, [&](const auto& removal) {
+    const auto is_known = [&](const Write& write) { return removal.second.first.Covers(write.timestamp); };
+    const auto has_expired = [&](const Case& each) {
+      return is_known(each.write) && HasExpiredBy(each, removal.second.second, is_known);
+    };
+    const auto is_renewed = [&](const Content& content) { return content.value == accused.change.value; };
+    const bool is_renewal = accused.change.place == accused.write.key && accused.write.expires_unix_ms != 0 &&
+                            absl::c_any_of(accused.write.shown, is_renewed);
+    if (is_known(accused.write) || !is_renewal) return has_expired(accused);
+    return absl::c_any_of(FileOf(accused).puts, [&](const Case& put) {
+      return put.change.value == accused.change.value && has_expired(put);
+    });
+  });
 }
 
 // ---- Oracle

@@ -112,6 +112,10 @@ class Oracle {
   void NoteExpiredRival(const std::string& key, kv::VersionVector past, uint64_t unix_ms) {
     expired_rivals_.emplace(key, std::pair(std::move(past), unix_ms));
   }
+  // A node removes an expired value at this time, without waiting for all members. past: of the removal.
+  void NoteEarlyExpiry(const std::string& key, kv::VersionVector past, uint64_t unix_ms) {
+    early_expiries_.emplace(key, std::pair(std::move(past), unix_ms));
+  }
   // A disk has silently lost the version of a key or element that had this past.
   void NoteDamage(const std::string& stored_key, const kv::VersionVector& past) {
     damages_[stored_key].RaiseAll(past);
@@ -146,6 +150,7 @@ class Oracle {
   std::vector<Record> expired_records_;
   std::map<std::string, kv::VersionVector> damages_;  // By stored key.
   std::multimap<std::string, std::pair<kv::VersionVector, uint64_t>> expired_rivals_;
+  std::multimap<std::string, std::pair<kv::VersionVector, uint64_t>> early_expiries_;
   uint64_t highest_unix_ms_ = 0;
 };
 

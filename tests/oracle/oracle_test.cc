@@ -57,6 +57,17 @@ TEST_F(OracleTest, CountsARemovalOnlyIfItsNodeShowedTheValue) {
   EXPECT_EQ(Losses(), 1);
 }
 
+TEST_F(OracleTest, AnEarlyExpiryExcusesOnlyAValueThatHadExpiredAtItsNode) {
+  Put(At(1, "A"), "first", /*expires_unix_ms=*/100);
+  Add({.timestamp = At(2, "B"), .sets_expiry = true, .unix_ms = 50, .shown = {first_}, .past = knows_first_});
+  oracle_.NoteClock(200);
+  oracle_.NoteEarlyExpiry("k", knows_first_, /*unix_ms=*/99);
+  oracle_.NoteEarlyExpiry("k", {{{"A", 1}, 1}, {{"B", 1}, 2}}, /*unix_ms=*/150);
+  EXPECT_EQ(Losses(), 1);
+  oracle_.NoteEarlyExpiry("k", knows_first_, /*unix_ms=*/100);
+  EXPECT_EQ(Losses(), 0);
+}
+
 TEST_F(OracleTest, ChecksTheSumOfIncrements) {
   Put(At(1, "A"), "10");
   Add({.timestamp = At(2, "A"), .changes = {{.place = "k", .delta = 1}}});

@@ -247,14 +247,22 @@ class FullDiskTest(HealthTest):
         for node in nodes:
             self.assertEqual(node.call("DEL", f"{node.id}0"), 1)
 
-    def test_expiry_frees_a_full_disk(self):
+    def test_expiry_frees_a_full_disk_although_a_member_is_absent(self):
         a, b = self.start("AB")
-        b.kill()  # Keeps the expired values until the disk is full.
-        self.assert_error(self.write(a, "k", DISK_BYTES // MIB, "PX", 100), "MISCONF ")
+        b.call("MSET", "session", "alice", "kept", 1)
+        wait_until_converged([a, b])
+        b.kill()
+        a.call("DEL", "session")
+        self.write(a, "k", DISK_BYTES // MIB, "PX", 100)  # Fills the disk, unless the machine is very slow.
+        wait_for("A to give B up", lambda: a.metric('lamppost_kv_peer_given_up{peer="B"}') == 1)
+        wait_for("the space to come back", lambda: shutil.disk_usage(a.data).used < 6 * MIB)
+        self.await_room(a)
+        self.assertIn("stops waiting for B", a.log())
+        self.assertIn("A has stopped waiting for B", a.cli("health", exit_codes=(8,)))
         b.start()
-        for node in a, b:
-            wait_for("the space to come back", lambda node=node: shutil.disk_usage(node.data).used < 6 * MIB)
-            self.await_room(node)
+        wait_until_converged([a, b])
+        self.assertCountEqual(b.call("KEYS", "*"), [b"kept", b"new"])
+        self.assertEqual(a.metric('lamppost_kv_peer_given_up{peer="B"}'), 0)
 
     def test_flushall_frees_expired_values_without_the_peer_and_without_room_for_a_copy(self):
         a, b = self.start("AB")

@@ -113,6 +113,21 @@ class HistoryTest(WitnessTest):
             self.assertEqual((record_at(w), Node.is_ready(a)), (["A"], True))
         self.assert_after_recovery(a, lock="A")
 
+    def test_the_node_with_the_claim_reports_an_expiry_without_its_peer(self):
+        a, b, _ = self.start_hosts()
+        a.call("HSET", "session", "user", "alice")
+        a.call("EXPIRE", "session", 3600)
+        a.kill()
+        self.wait_until_served(b, "from the loss of the primary until the replica serves", 5)
+        subscriber = self.open(b)
+        b.call("CONFIG", "SET", "notify-keyspace-events", "Ex")
+        subscriber.call("SUBSCRIBE", "__keyevent@0__:expired")
+        b.call("PEXPIRE", "session", 1)
+        self.assertEqual(subscriber.read()[-1], b"session")
+        a.start()
+        self.assert_after_recovery(b)
+        self.assertEqual(b.call("EXISTS", "session"), 0)
+
     def test_an_isolated_primary_answers_nothing_and_undoes_its_pop(self):
         self.check_that_an_isolated_primary_undoes_its_pop(lambda _: None)
 

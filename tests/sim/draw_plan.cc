@@ -338,6 +338,10 @@ Plan DrawPlan(uint64_t seed) {
   DrawMaps(&plan, random.Fork('f'));
   DrawCollections(&plan, random.Fork('q'));
   DrawSharing(&plan, random.Fork('g'));
+  if (Random disks = random.Fork('d'); disks.Percent(30)) {
+    const uint64_t all = (uint64_t{1} << plan.machines()) - 1;
+    plan.short_disks = disks.Percent(50) ? all : disks.Between(1, all);
+  }
   AddKeysOfOldDisks(&plan);
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

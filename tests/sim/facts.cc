@@ -158,10 +158,57 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
   for (auto it = of_key->second.upper_bound(version); it != of_key->second.end(); ++it) {
     if (node && !this->node(*node).replica().state().gc_watermark.Covers(*it)) continue;
     const Write* const deletion = Find(*it);
-    if (deletion == nullptr || deletion->number <= write->number) continue;
+    if (deletion == nullptr || deletion->number <= write->number || Outlives(version, key, *it)) continue;
     if (WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version)) return deletion;
   }
   return nullptr;
+}
+
+bool Facts::Outlives(const Timestamp& write, const std::string& key, const Timestamp& dropped) const {
+  const auto [first, end] = early_drops_.equal_range(key);
+  return write < dropped && std::any_of(first, end, [&](const auto& drop) {
+           return dropped <= drop.second.version && !drop.second.received.Covers(write);
+         });
+}
+
+bool Facts::IsRevived(const std::string& key) const {
+  const auto [first, end] = early_drops_.equal_range(key);
+  return revived_.contains(key) || std::any_of(first, end, [&](const auto& drop) {
+           return absl::c_any_of(changes_.at(key), [&](const Write* write) {
+             return Outlives(write->timestamp, key, drop.second.version);
+           });
+         });
+}
+
+bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const {
+  const auto until = views_[node].given_up_until.find(other);
+  return until != views_[node].given_up_until.end() && counter <= until->second;
+}
+
+void Facts::NoteGivenUp(NodeIndex node) {
+  View& view = views_[node];
+  const kv::Replica& replica = this->node(node).replica();
+  view.given_up.clear();
+  for (NodeIndex other = 0; other < size(); ++other) {
+    const auto is_it = [&](const kv::Peer& peer) {
+      return peer.is_given_up() && peer.address() == NodeId(other);
+    };
+    if (absl::c_none_of(replica.peers(), is_it)) continue;
+    view.given_up.insert(other);
+    view.given_up_until[other] = std::max(view.given_up_until[other], replica.version_vector().Max());
+  }
+}
+
+bool Facts::NoteDrop(NodeIndex node, const std::string& key) {
+  const auto held = HeldBy(node).find(key);
+  if (held == HeldBy(node).end()) return false;
+  const Timestamp& version = held->second;
+  const auto is_early = [&](const auto& until) { return version.counter <= until.second; };
+  const Write::Change* const change = FindChange(version, key);
+  if (change == nullptr || absl::c_none_of(views_[node].given_up_until, is_early)) return false;
+  if (change->value && !kv::IsElementKey(key)) return false;
+  early_drops_.emplace(key, EarlyDrop{version, views_[node].received});
+  return true;
 }
 
 std::optional<bool> Facts::Knew(const Write& later, const Timestamp& earlier, const std::string& key) const {
@@ -188,6 +235,7 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
   CommittedGroup& group = view.unreleased.emplace_back();
   stored_.clear();
   removed_.clear();
+  view.received = this->node(node).replica().version_vector();
   kv::RecordDecoder decoder(&this->node(node).replica().data_state().dictionary);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData) continue;
@@ -385,6 +433,7 @@ void Facts::OnDiskExchanged(NodeIndex node) {
 
 void Facts::OnStarted(NodeIndex node) {
   Rebuild(node);
+  views_[node].received = this->node(node).replica().version_vector();
   missing_.clear();
   const Holding& now = views_[node].current;
   for (const auto& [key, timestamp] : views_[node].expected) {
@@ -504,6 +553,9 @@ model::Reading Facts::ContentOf(NodeIndex node, const std::string& key, const Ke
 }
 
 bool Facts::IsOrphan(const Write& write, const std::string& stored_key) const {
+  const auto [first, end] = early_drops_.equal_range(stored_key);
+  if (std::any_of(first, end, [&](const auto& drop) { return drop.second.Misses(write); })) return true;
+  if (!collected_.contains(stored_key)) return false;
   if (write.internal || (!DiskLost(write.coordinator) && WasAlwaysMember(write.coordinator))) return false;
   const Write::Change& change = *write.Find(stored_key);
   const Edit* const base = change.state->header.base();
@@ -523,7 +575,7 @@ bool Facts::IsOrphan(const Write& write, const std::string& stored_key) const {
 bool Facts::HasOrphan(const std::string& key, const Edit* base) const {
   const Write* const last = base == nullptr ? nullptr : Find(base->timestamp);
   const auto has_orphan = [&](const std::string& stored_key) {
-    return collected_.contains(stored_key) &&
+    return (collected_.contains(stored_key) || early_drops_.contains(stored_key)) &&
            absl::c_any_of(changes_.at(stored_key), [&](const Write* write) {
              return (last == nullptr || !last->version_vector.Covers(write->timestamp)) &&
                     IsOrphan(*write, stored_key);
@@ -535,6 +587,11 @@ bool Facts::HasOrphan(const std::string& key, const Edit* base) const {
 
 void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                     const kv::Version& version) {
+  // The group has dropped a version, and stores another one. So its batch does not show the collection.
+  if (const Write::Change* const dropped = held ? nullptr : HeldChange(node, key)) {
+    NoteGivenUp(node);
+    if (NoteDrop(node, key) && !dropped->value) collected_[key].insert(HeldBy(node).at(key));
+  }
   const bool is_written = version.arrival.way == kv::Arrival::Way::kWritten;
   if (!is_written && kv::IsSystemKey(key)) return;
   if (is_written && held == version.timestamp) {
@@ -567,6 +624,7 @@ Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   write->coordinator = node;
   write->unix_ms = this->node(node).group_unix_ms();
   write->highest_unix_ms = this->node(node).HighestWallMs();
+  write->given_up = views_[node].given_up;
   views_[node].uncommitted.push_back(write.get());
   // Two writes have the same timestamp if the first one has never left its node, and was lost in a crash or
   // with a disk (docs/testing.md). Find returns the later one.
@@ -739,9 +797,11 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   view.merged.clear();
   view.elements.clear();
   view.thinned.clear();
+  NoteGivenUp(node);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
-    if (operation.space == kv::Space::kData && !operation.value)
-      view.thinned.emplace(kv::OwnerOf(operation.key));
+    if (operation.space != kv::Space::kData || operation.value) continue;
+    view.thinned.emplace(kv::OwnerOf(operation.key));
+    NoteDrop(node, operation.key);
   }
   internal_writes_ = std::exchange(view.transactions, 0);
   std::map<Timestamp, std::set<kv::ProposalId>> proposals;

@@ -76,6 +76,7 @@ struct Write {
   std::string request_id;                 // The client's; may be empty.
   uint64_t unix_ms = 0;                   // The coordinator's wall clock.
   uint64_t highest_unix_ms = 0;           // The highest time that this clock had shown.
+  std::set<NodeIndex> given_up;           // The members for which the coordinator did not wait.
   uint64_t number = 0;                    // The position in the order of all writes.
   bool may_renew = false;                 // See model::Command.
   bool internal = false;                  // Made by the node itself: an expiry, a merge or a record.
@@ -169,8 +170,14 @@ class Facts : public TimedObserver {
   }
   const std::vector<kv::KeyedVersion>& rotten_versions() const { return rotten_versions_; }
   bool IsRotten(const std::string& key) const { return rotten_.contains(std::string(kv::OwnerOf(key))); }
-  // Whether a new member or a node with a lost disk has written the key below a collected tombstone.
-  bool IsRevived(const std::string& key) const { return revived_.count(key) > 0; }
+  // Whether a new member, one that was given up, or a node with a lost disk has written the key below a
+  // collected tombstone.
+  bool IsRevived(const std::string& key) const;
+  // Whether a node has dropped a version of the key with at least the timestamp `dropped`, without waiting
+  // for this lower write.
+  bool Outlives(const Timestamp& write, const std::string& key, const Timestamp& dropped) const;
+  // Whether the node had a write with this counter, or a higher one, while it had given up the other node.
+  bool HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const;
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:
   // whether this node's GC watermark covers such a tombstone. Both also hold for an element that IsEnded.
   bool IsCollected(const std::string& key, const Timestamp& at_least) const;
@@ -270,9 +277,28 @@ class Facts : public TimedObserver {
     std::vector<Timestamp> issued;
     std::vector<Write*> uncommitted;  // The writes of the group that is being committed.
     std::deque<CommittedGroup> unreleased;
+    kv::VersionVector received;                    // The version vector before the present group.
+    std::set<NodeIndex> given_up;                  // In the present group.
+    std::map<NodeIndex, uint64_t> given_up_until;  // See HasGivenUp.
     bool lost = false;
     bool was_removed = false;
   };
+
+  // A tombstone or a dead element that a node has dropped without waiting for all members.
+  struct EarlyDrop {
+    Timestamp version;
+    kv::VersionVector received;  // By that node.
+
+    // Whether the two are concurrent, and have not met at that node.
+    bool Misses(const Write& write) const {
+      return !received.Covers(write.timestamp) && !write.version_vector.Covers(version);
+    }
+  };
+
+  void NoteGivenUp(NodeIndex node);
+  // Call it if the present group drops the node's committed version of the key. Returns whether that is an
+  // EarlyDrop.
+  bool NoteDrop(NodeIndex node, const std::string& key);
 
   // Writes and the states of keys.
   Write* Add(NodeIndex node, const Timestamp& timestamp);
@@ -320,6 +346,7 @@ class Facts : public TimedObserver {
   std::vector<Stored> stored_;
   std::vector<Removed> removed_;
   std::map<std::string, std::set<Timestamp>> collected_;  // Collected tombstones, by key.
+  std::multimap<std::string, EarlyDrop> early_drops_;     // By stored key.
   std::set<std::string> rotten_;                          // Keys.
   std::vector<kv::KeyedVersion> rotten_versions_;
   std::set<std::string> revived_;  // Keys.

@@ -109,6 +109,7 @@ absl::Status Node::Start() {
   options.ledger.entries_max = plan_.ledger_entries_max;
   options.tombstone_retention_ms = plan_.tombstone_retention_ms;
   options.tombstones_max = plan_.tombstones_max;
+  options.absence_ms = 200;
   options.log_bytes_max = plan_.log_bytes_max;
   options.search_visits_max = plan_.search_visits_max;
   options.search_bytes_max = plan_.search_bytes_max;
@@ -132,6 +133,7 @@ absl::Status Node::Start() {
   peer_jumps_.emplace();
   links_.clear();
   wake_us_ = UINT64_MAX;
+  replica_->SetDiskShort((plan_.short_disks >> index_ & 1) != 0);
   if (disk_full_) replica_->RefuseWrites(disk_full_, exempt_);
   env_.observer->OnStarted(index_);
   const uint64_t delay_ms = replica_->StartDelayMs(WallUs());

@@ -161,6 +161,7 @@ struct Plan {
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
   uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.
+  uint64_t short_disks = 0;   // The nodes that give up absent members, as bits.
   uint64_t wall_skew_ms = 0;  // Each wall clock is wrong by up to this time, for the whole run.
 
   uint64_t faults_end_ms = 10000;  // The end of all faults.

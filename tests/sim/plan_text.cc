@@ -43,6 +43,7 @@ constexpr NumberSetting kNumbers[] = {
     {"share_ms", &Plan::share_ms},
     {"commit_marks", &Plan::commit_marks},
     {"hybrid_nodes", &Plan::hybrid_nodes},
+    {"short_disks", &Plan::short_disks},
     {"wall_skew_ms", &Plan::wall_skew_ms},
     {"faults_end_ms", &Plan::faults_end_ms},
     {"events_max", &Plan::events_max},

@@ -50,6 +50,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
                                        {"elements dropped", 1000},
                                        {"commits during a recount", 100},
                                        {"values removed by a full Sync", 1},
+                                       {"versions dropped without a member", 100},
                                        {"repairs", 1},
                                        {"batches lost with sync", 100},
                                        {"batches lost with interval", 200},

@@ -62,10 +62,14 @@ class World::Bookkeeper : public Observer {
                              : kv::IsElementKey(removed.key) ? "elements dropped"
                                                              : "values removed by a full Sync"];
     }
-    if (world_->nodes_[node]->replica().data_state().recounts > 0)
-      ++world_->tally_.other["commits during a recount"];
+    const kv::Replica& replica = world_->nodes_[node]->replica();
+    if (replica.members().HasGivenUpAny())
+      world_->tally_.other["versions dropped without a member"] += world_->facts_.removed().size();
+    if (replica.data_state().recounts > 0) ++world_->tally_.other["commits during a recount"];
     for (const kv::OutgoingMessage& outgoing : output.messages) {
       if (outgoing.message.full && outgoing.message.last) ++world_->tally_.other["full Syncs"];
+      if (outgoing.message.full && outgoing.message.last && replica.data_state().filling)
+        ++world_->tally_.other["full Syncs in both directions"];
       if (outgoing.message.repair_buckets != 0 && outgoing.message.last) ++world_->tally_.other["repairs"];
     }
     world_->tally_.other["messages"] += output.messages.size() + output.answers.size();

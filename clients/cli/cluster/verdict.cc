@@ -157,6 +157,7 @@ class FindingSearch {
     FindRejections();
     FindLostMembers();
     FindCuts();
+    FindGivenUpMembers();
     FindStrangers();
     ForEachAnswer(&FindingSearch::FindStart);
     FindDifferences();
@@ -275,6 +276,15 @@ class FindingSearch {
       Add({WithVerb(starting, "has just started, and is", "have just started, and are") +
                " not connected yet",
            kWait});
+  }
+
+  void FindGivenUpMembers() {
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (!peer->given_up()) continue;
+      Add({absl::StrCat(from, " has stopped waiting for ", to, ", because its disk ran short"),
+           absl::StrCat(
+               to, " will get a full copy when it returns; see 'An absent member' in docs/operations.md.")});
+    }
   }
 
   // The caller has listed nodes of different clusters, or a node lacks --peers.

@@ -49,6 +49,13 @@ TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
             "Not served: the disk of A is full; A does not serve.");
 }
 
+TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
+  const Verdict verdict = JudgeCluster({Answer('A', "B", "", absl::StrCat(kLost, "given_up: true"))});
+  EXPECT_EQ(verdict.sentence, "Served, but not safe: B is down or cut off; A serves.");
+  ASSERT_EQ(verdict.findings.size(), 2u);
+  EXPECT_EQ(verdict.findings[1].text, "A has stopped waiting for B, because its disk ran short");
+}
+
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
   EXPECT_EQ(Sentence({Answer('A', "", "damage: 'bad block'")}),
             "Served, but not safe: the store of A is damaged; A serves.");

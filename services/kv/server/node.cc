@@ -109,6 +109,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
   status->set_divergent_buckets(peer.link().repair().divergent_buckets());
   status->set_repaired_buckets(peer.link().repair().repaired_buckets());
+  status->set_given_up(peer.is_given_up());
   if (!peer.has_answered()) return;
   ToProto(peer.report().version_vector, status->mutable_version_vector());
   status->set_incarnation(peer.incarnation());

@@ -79,7 +79,7 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
       ->type_name("DURATION");
   app->add_option("--tombstone-retention", flags->tombstone_retention,
                   "Keep a deletion for this long after every member has it, such as 30m, so that interrupted "
-                  "watches can resume")
+                  "watches can resume. Very many deletions are kept for less")
       ->capture_default_str()
       ->type_name("DURATION");
 }

@@ -17,7 +17,10 @@ void NothingVanishes::NoteDiskLosses() {
 
 void NothingVanishes::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                               const kv::Version& version) {
-  recorder_.OnMerge(node, key, held, version, facts().node(node).replica().version_vector());
+  const kv::Replica& replica = facts().node(node).replica();
+  recorder_.OnMerge(node, key, held, version, replica.version_vector());
+  if (version.replaces_expired && version.arrival.way == kv::Arrival::Way::kWritten && replica.ExpiresEarly())
+    oracle_.NoteEarlyExpiry(key, kv::RaisedBy(version, {}), version.arrival.unix_ms);
 }
 
 void NothingVanishes::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {

@@ -28,20 +28,22 @@ void ValuesFollowTheModel::CheckHeader(NodeIndex node, const std::string& key,
             &expected);
 }
 
-// The members wait neither for the clock nor for the writes of a node that is not a member.
+// The members wait neither for the clock nor for the writes of a node that is not a member, or that they have
+// given up.
 void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, const Write::Change& change) {
   const model::Reading& removed = *change.before;
   if (!removed.value) return;
   Compared();
   const std::string how = absl::StrCat("has lost ", ToString(removed), " to ", ToString(removal.timestamp));
-  if (!removed.IsExpired(facts().WasAlwaysMember(node) ? facts().node(node).HighestWallMs()
+  const NodeIndex awaited = removal.given_up.contains(node) ? removal.coordinator : node;
+  if (!removed.IsExpired(facts().WasAlwaysMember(node) ? facts().node(awaited).HighestWallMs()
                                                        : facts().HighestWallMs()))
     Differs(node, change.key, how);
   if (node != removal.coordinator || facts().AnyDiskLost() || !facts().WasAlwaysMember(node)) return;
   for (const Write* write : facts().changes().at(change.key)) {
-    const bool is_awaited = write->committed && !write->internal &&
-                            facts().WasAlwaysMember(write->coordinator) &&
-                            !removed.IsExpired(write->highest_unix_ms);
+    const bool is_awaited =
+        write->committed && !write->internal && facts().WasAlwaysMember(write->coordinator) &&
+        !removal.given_up.contains(write->coordinator) && !removed.IsExpired(write->highest_unix_ms);
     if (is_awaited && !removal.version_vector.Covers(write->timestamp))
       Differs(node, change.key, absl::StrCat(how, ", which did not wait for ", ToString(write->timestamp)));
   }

@@ -20,7 +20,8 @@ bool IsRequested(const Request& request, const std::string& key) {
 bool ReadsCoverTheirSession::Contains(NodeIndex node, const Reply& reply, const Write& write,
                                       const Write::Change& change) const {
   for (const history::Item& item : reply.items) {
-    if (item.key == change.key) return item.version >= write.timestamp;
+    if (item.key == change.key)
+      return item.version >= write.timestamp || facts().Outlives(item.version, item.key, write.timestamp);
   }
   // The answer has no value, so there must be a deletion. Its tombstone may be in this store, collected, or
   // in an unfinished full Sync.
@@ -111,6 +112,7 @@ bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered
     const Facts::Holding& holding = facts().DurablyHeldBy(node);
     const auto held = holding.find(change.key);
     if (held != holding.end()) {
+      if (facts().Outlives(held->second, change.key, version)) continue;
       if (held->second < version && !facts().IsEnded(change.key, version)) return false;
       continue;
     }

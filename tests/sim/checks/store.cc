@@ -153,10 +153,11 @@ bool DeletedKeysStayDeleted::WaitsFor(NodeIndex node, NodeIndex other) const {
 }
 
 // The first node to collect a tombstone may do so only once it is on stable storage everywhere. Nodes that
-// have lost their disk do not count, because they get a full Sync.
+// have lost their disk or were given up do not count, because they get a full Sync.
 void DeletedKeysStayDeleted::CheckStable(NodeIndex node, const Facts::Removed& removed) {
   for (NodeIndex other = 0; other < facts().size(); ++other) {
     if (other == node || facts().DiskLost(other) || !WaitsFor(node, other)) continue;
+    if (facts().HasGivenUp(node, other, removed.version.counter)) continue;
     Compared();
     const auto held = facts().DurablyHeldBy(other).find(removed.key);
     if (held != facts().DurablyHeldBy(other).end() && !(held->second < removed.version)) continue;

@@ -93,8 +93,9 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   return true;
 }
 
-// A node can join with its own write of a key whose higher tombstone the members have collected.
+// A node can join or return with its own write of a key whose higher tombstone the members have collected.
 bool WatchIsComplete::MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const {
+  if (facts().Outlives(to, key, from)) return true;
   const Write* const write = facts().Find(to);
   return write != nullptr && !facts().WasAlwaysMember(write->coordinator) && facts().IsCollected(key, from);
 }

@@ -64,6 +64,7 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   failover->record_.is_forced &= !witness_url.empty();
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
   replica->SetFence(ReplicaFenceOf(failover->state_));
+  replica->SetAuthority(failover->authority());
   failover->UpdateReport();
   return failover;
 }
@@ -152,6 +153,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   UpdateInSync();
   AcceptOrphanedParts();
   ConfigureReplica();
+  replica_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
   const bool is_needed = is_admitted_ && peer != nullptr && !peer->state().is_stopping;
   has_stopped_ = state_.is_stopping && !is_needed;
@@ -489,6 +491,13 @@ void Failover::AskWitness(Aim aim) {
   has_claim_ = witness_->has_claim();
   state_.witness.incarnation = witness_->state().incarnation;
   record_.is_forced = witness_->is_forced();
+}
+
+// Suppose that A is cut off, while B has the witness's claim and extends a hash. If A gave B up, it would
+// remove the hash at its old expiry, and the removal would end the hash at B, too.
+Authority Failover::authority() const {
+  if (!has_claim_) return Authority::kNone;
+  return witness_ ? Authority::kSole : Authority::kShared;
 }
 
 // Nothing stops two timers from granting a claim. So the first row that applies decides:

@@ -155,6 +155,7 @@ class Failover {
   void PursueClaim();
   Aim ChooseAim() const;
   void AskWitness(Aim aim);
+  Authority authority() const;
   bool DoesTimerGrantClaim() const;
   bool HasServedAloneLast() const;
   bool HasWholeTransactions() const;

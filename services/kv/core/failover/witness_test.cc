@@ -154,6 +154,19 @@ TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnect
   EXPECT_EQ(a_->route().version, route_version);
 }
 
+TEST_F(WitnessTest, CleansUpWithoutThePeerOnlyWithAClaim) {
+  ElectA();
+  cluster_.Crash(1, testing::Notice::kAtOnce);
+  cluster_.Run(0, [](Replica* replica) { replica->SetDiskShort(true); });
+  const Replica& a = cluster_.replica(0);
+  Pass(2 * a.options().absence_ms, std::nullopt);
+  EXPECT_FALSE(a.ExpiresEarly());
+  Accept(Show(Both()));
+  Pass(100, std::nullopt);
+  EXPECT_TRUE(a.ExpiresEarly());
+  EXPECT_TRUE(a.peers()[0].is_given_up());
+}
+
 // A late "both" with that version may still be on its way. Only a new version defeats it.
 TEST_F(WitnessTest, ClaimWritesOnTheConditionOfItsVersionEvenIfTheRecordAlreadySaysSo) {
   Pass(2700, std::nullopt);

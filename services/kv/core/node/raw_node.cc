@@ -239,6 +239,9 @@ const char* RawNode::WhyAbortCommand() const {
 
 // Between groups.
 
+// With less than four reserves to spare, the disk is *short*. That leaves time and room to remove the data
+// that absent members hold back, and to compact it away.
+//
 // | less than                          | the node stores only                              |
 // | the reserve is spare               | deletions, and the writes of its peers            |
 // | a quarter of the reserve is spare  | deletions                                         |
@@ -247,6 +250,7 @@ void RawNode::ReportFreeSpace(const FreeSpace& space) {
   const std::optional<absl::Status> refusal = replica_->WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   replica_->SetFreeDiskBytes(space.free_bytes);
+  replica_->SetDiskShort(space.spare_bytes / 4 < space.reserve_bytes);
   const bool was_full = std::exchange(is_disk_full_, space.spare_bytes < space.reserve_bytes);
   if (was_full && !is_disk_full_) replica_->RefuseWrites(std::nullopt);
   if (!is_disk_full_) return;

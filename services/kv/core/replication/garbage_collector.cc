@@ -68,11 +68,12 @@ bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp&
 // Each group handles a bounded number of values and the next group continues behind them, so a million values
 // that expire at once delay nothing, and an unreadable value does not delay others.
 std::vector<std::string> GarbageCollector::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
-                                                       NodePredicate expires_for) {
+                                                       NodePredicate expires_for, Expired expired) {
   std::vector<std::string> keys;
   if (group_->now_ms < expiry_due_ms_) return keys;
-  const Horizon horizon = get_horizon();
+  Horizon horizon = get_horizon();
   stable_counter_ = horizon.stable;
+  if (expired == Expired::kByOwnClock) horizon = {UINT64_MAX, group_->unix_ms};
   ExpirySearch* const search = table_->expiries();
   std::vector<ExpiryKey> entries =
       search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for);

@@ -46,9 +46,11 @@ class GarbageCollector {
   void CollectTombstones(TombstoneCollector::Stable stable);
   // No version of this node expires earlier.
   uint64_t first_expiry_unix_ms() const { return table_->expiries()->FirstExpiryUnixMs(options_.node_id); }
-  // Returns the keys of some values that have expired within the horizon. expires_for: whether this node
-  // removes the values of a writer. Call FindExpiredAgain unless the values are then removed.
-  std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for);
+  // Returns the keys of some expired values. expires_for: whether this node removes the values of a writer.
+  // Call FindExpiredAgain unless the values are then removed.
+  enum class Expired { kWithinHorizon, kByOwnClock };
+  std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for,
+                                       Expired expired = Expired::kWithinHorizon);
   void FindExpiredAgain() { table_->expiries()->Restart(); }
   // Drops dead elements. Returns the keys of some collections that have been empty within the horizon.
   std::vector<std::string> SweepCollections(absl::FunctionRef<Horizon()> get_horizon,

@@ -8,7 +8,7 @@ Horizon HorizonTracker::Advance(const Horizon& own, const VersionVector& version
                                 const std::vector<Peer>& peers) {
   Candidate latest{own, version_vector};
   for (const Peer& peer : peers) {
-    if (peer.is_retired()) continue;
+    if (peer.is_retired() || peer.is_given_up()) continue;
     latest.horizon.unix_ms = std::min(latest.horizon.unix_ms, peer.report().unix_ms);
     latest.writes.RaiseAll(peer.report().version_vector);
   }

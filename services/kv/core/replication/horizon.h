@@ -4,7 +4,7 @@
 // version, or extended an expiry before it passed, and that write may still be on its way. So the members'
 // reports count only once this node has every write that the members had when they reported. This is causal
 // stability (C. Baquero et al., "Making Operation-based CRDTs Operation-based", DAIS 2014), extended to the
-// members' wall clocks.
+// members' wall clocks. Members that this node has given up do not count.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_HORIZON_H_
@@ -27,8 +27,8 @@ struct Horizon {
 
 class HorizonTracker {
  public:
-  // Takes the peers' latest reports, and returns the present horizon. own: Membership::Stable and this node's
-  // wall clock. version_vector: this node's.
+  // Takes the peers' latest reports, and returns the present horizon. own: Membership::StableAmongAwaited and
+  // this node's wall clock. version_vector: this node's. Use a new tracker once a peer counts again.
   Horizon Advance(const Horizon& own, const VersionVector& version_vector, const std::vector<Peer>& peers);
 
  private:

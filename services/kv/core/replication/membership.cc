@@ -666,9 +666,15 @@ std::vector<Membership::Progress> Membership::ProgressOfAll() const {
   std::vector<Progress> members = {{options_.node_id, "", true, &data_->durable()}};
   for (const Peer& peer : peers_) {
     if (peer.is_retired()) continue;
-    members.push_back(
-        {peer.node_id(), peer.address(), peer.has_answered(), &peer.report().durable_version_vector});
+    members.push_back({peer.node_id(), peer.address(), peer.has_answered(),
+                       &peer.report().durable_version_vector, peer.is_given_up()});
   }
+  return members;
+}
+
+std::vector<Membership::Progress> Membership::ProgressOfAwaited() const {
+  std::vector<Progress> members = ProgressOfAll();
+  std::erase_if(members, [](const Progress& member) { return member.is_given_up; });
   return members;
 }
 
@@ -697,8 +703,52 @@ void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit vis
   }
 }
 
+// A peer is *absent* while it neither answers nor follows this node. The first row that applies decides:
+//
+// | case                                      | the peer      | because                                   |
+// | the node has no authority                 | is awaited    | the peer may have extended what expires   |
+// | the peer is not absent                    | is awaited    | each collection would need a further copy |
+// | the peer is given up                      | stays so      | it needs a full Sync anyway               |
+// | a short disk, and absent for `absence_ms` | is given up   |                                           |
+// | otherwise                                 | is awaited    |                                           |
+//
+// An absence begins when this node notices it, so that a pause of this node does not count.
+bool Membership::ReviewAbsences(Authority authority, bool is_disk_short) {
+  bool waits_again = false;
+  for (Peer& peer : peers_) {
+    const bool is_absent =
+        !peer.is_retired() && !IsAnswering(peer) && peer.follower_state() == FollowerState::kOut;
+    const uint64_t since_ms = std::max(peer.absent_since_ms().value_or(group_->now_ms), peer.last_heard_ms());
+    peer.set_absent_since_ms(is_absent ? std::make_optional(since_ms) : std::nullopt);
+    const bool is_due = is_disk_short && group_->now_ms - since_ms >= options_.absence_ms;
+    const bool gives_up = authority != Authority::kNone && is_absent && (peer.is_given_up() || is_due);
+    if (gives_up == peer.is_given_up()) continue;
+    peer.set_given_up(gives_up);
+    waits_again |= !gives_up;
+    if (gives_up) {
+      group_->Warn(absl::StrCat("stops waiting for ", peer.name(),
+                                ", which is absent, because the disk runs ",
+                                "short; that member will need a full Sync when it returns"));
+    } else if (!peer.is_retired()) {
+      group_->Note(absl::StrCat("waits for ", peer.name(), " again before it cleans up"));
+    }
+  }
+  return waits_again;
+}
+
+bool Membership::HasGivenUpAny() const {
+  return std::any_of(peers_.begin(), peers_.end(), [](const Peer& peer) { return peer.is_given_up(); });
+}
+
 uint64_t Membership::Stable() const {
-  const std::vector<Progress> members = ProgressOfAll();
+  return StableAmong(ProgressOfAll());
+}
+
+uint64_t Membership::StableAmongAwaited() const {
+  return StableAmong(ProgressOfAwaited());
+}
+
+uint64_t Membership::StableAmong(const std::vector<Progress>& members) const {
   for (const Progress& member : members) {
     if (!member.answered) return 0;
     const bool has_incarnation = std::any_of(members.begin(), members.end(), [&](const Progress& other) {
@@ -730,14 +780,14 @@ bool Membership::MayFold(const Timestamp& last) const {
 
 std::vector<StabilityBlocker> Membership::StabilityBlockers() const {
   std::vector<StabilityBlocker> blockers;
-  const std::vector<Progress> members = ProgressOfAll();
+  const std::vector<Progress> members = ProgressOfAwaited();
   for (const Progress& member : members) {
     if (!member.answered)
       blockers.push_back({member.node_id, member.address, "has not answered since this node started"});
     else if (member.durable->empty())
       blockers.push_back({member.node_id, member.address, "has no durable data yet"});
   }
-  const uint64_t stable = Stable();
+  const uint64_t stable = StableAmong(members);
   if (!blockers.empty() || members.size() == 1 || stable >= data_->state().max_write) return blockers;
   VisitUnfinished(members, [&](const Origin& origin, uint64_t least) {
     if (least != stable) return;

@@ -46,6 +46,13 @@ std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes);
 // Whether to remove a member that is responding.
 enum class Removal { kIfAway, kForced };
 
+// How far a node may clean up without its peers; docs/protocol.md has the rules for absent members.
+enum class Authority {
+  kNone,    // It may be cut off from a peer that serves in its place, so it always waits.
+  kShared,  // Its peers may serve, too. It gives up the absent ones if its disk runs short.
+  kSole,    // No peer can acknowledge a Redis write. So it also removes expired values at once.
+};
+
 // A member that delays the collection of tombstones.
 struct StabilityBlocker {
   std::string node_id;  // Empty until the member has identified itself.
@@ -156,10 +163,16 @@ class Membership {
   // Returns the counter up to which all writes are on stable storage at every member. 0 until every member
   // has answered.
   uint64_t Stable() const;
+  // The same without the members that are given up.
+  uint64_t StableAmongAwaited() const;
+  // Gives up absent peers, or waits for them again. Returns whether it waits for one again. Call it in each
+  // group before the clean-up.
+  bool ReviewAbsences(Authority authority, bool is_disk_short);
+  bool HasGivenUpAny() const;
   // Whether a counter may fold the part that ends with this write: its incarnation is finished, all members
   // have the write, and no member has writes of other past incarnations that this node lacks.
   bool MayFold(const Timestamp& last) const;
-  // Returns the members that keep Stable() below the latest known write, with the reason.
+  // Returns the members that keep StableAmongAwaited() below the latest known write, with the reason.
   std::vector<StabilityBlocker> StabilityBlockers() const;
 
  private:
@@ -169,6 +182,7 @@ class Membership {
     std::string address;  // Empty: this node.
     bool answered = true;
     const VersionVector* durable;
+    bool is_given_up = false;
   };
 
   void Save();
@@ -184,6 +198,8 @@ class Membership {
   void Retire(Peer* peer, std::string why);
   bool HasUnknownNode(const VersionVector& known) const;
   std::vector<Progress> ProgressOfAll() const;
+  std::vector<Progress> ProgressOfAwaited() const;
+  uint64_t StableAmong(const std::vector<Progress>& members) const;
   template <typename Visit>
   void VisitUnfinished(const std::vector<Progress>& members, Visit visit) const;
 

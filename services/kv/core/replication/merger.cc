@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
@@ -33,7 +34,7 @@ Refusal Merger::Merge(const SyncMessage& message, Condition others_may_know_more
   LAMPPOST_CHECK(siblings_.empty(), "the siblings of a message are merged before the next message");
   if (MayRestoreDeletedKeys(message, others_may_know_more)) return Refusal::kBusy;
   if (message.IsCatchUp()) group_->output.batch.MarkCold();
-  if (message.full) return MergeFull(message, on_loss);
+  if (message.full) return MergeFull(message, Values::kMerged, on_loss);
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
   collector_->NoteWrites(EntriesOf(message).size());
   PrefetchUncovered(message);
@@ -67,11 +68,21 @@ void Merger::PrefetchUncovered(const SyncMessage& message) {
   message.IsCatchUp() ? table_->Prefetch(keys) : table_->PrefetchForWrite(keys);
 }
 
+// Whether the sender of a full Sync needs one from this node, too.
+bool Merger::LacksCollectedTombstones(const SyncMessage& message) const {
+  return message.full && !data_->CappedGcWatermark().IsCoveredBy(message.to);
+}
+
 // Entries beyond the message's `to` belong to an unfinished Sync. If the sender does not know all tombstones
 // that were collected here, these entries may include deleted keys. They cannot be skipped, because they may
 // have replaced entries that `to` covers. So the sender has to retry later.
+//
+// Suppose that two nodes have given each other up, and that a cut has interrupted both of their full Syncs.
+// Each then has such entries, and would wait for the other one for ever. So neither waits.
 bool Merger::MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const {
   if (message.repair_buckets != 0 || data_->gc_watermark().IsCoveredBy(message.to)) return false;
+  if (LacksCollectedTombstones(message) && !message.gc_watermark.IsCoveredBy(data_->version_vector()))
+    return false;
   const std::vector<KeyedVersion>& entries = EntriesOf(message);
   const bool exceeds_to = std::any_of(entries.begin(), entries.end(), [&](const KeyedVersion& entry) {
     return !message.to.Covers(entry.version.timestamp);
@@ -88,11 +99,15 @@ std::optional<Version> Merger::RecordAt(const std::string& key) {
   return present.ok() && *present != nullptr ? std::make_optional(**present) : std::nullopt;
 }
 
-// Whether the entry may amend a key that was deleted here. Only an old disk or a new member writes without
-// knowing every tombstone that this node has collected (horizon.h).
-bool Merger::MayAmendCollectedKey(const KeyedVersion& entry) {
+// Whether the entry may amend a key that was deleted here. Only an old disk, a new member or one that was
+// given up writes without knowing every tombstone that this node has collected (horizon.h). The sender of a
+// full Sync has already merged its versions with the tombstones that it covers.
+bool Merger::MayAmendCollectedKey(const KeyedVersion& entry, const SyncMessage& message) {
   const Version& version = entry.version;
   if (version.amendments.empty() || version.IsTombstone() || IsSystemKey(entry.key)) return false;
+  if (message.full &&
+      (data_->version_vector().Covers(version.timestamp) || !LacksCollectedTombstones(message)))
+    return false;
   const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(entry.key);
   return held.ok() && !*held && !GcWatermarkFor(entry.key, data_->state()).IsCoveredBy(RaisedBy(version, {}));
 }
@@ -120,8 +135,7 @@ Refusal Merger::MergeEntry(const KeyedVersion& entry, const SyncMessage& message
   const Version& version = entry.version;
   const std::optional<Version> record = RecordAt(entry.key);
   std::optional<Version> rival;
-  if (!message.full && MayAmendCollectedKey(entry))
-    rival = CollectedTombstone(node_->me(), data_->version_vector());
+  if (MayAmendCollectedKey(entry, message)) rival = CollectedTombstone(node_->me(), data_->version_vector());
   const absl::StatusOr<MergeResult> merge = table_->Apply(entry.key, version, arrival, &rival);
   if (!merge.ok()) return CannotMerge(entry.key, merge.status());
   const bool wins = *merge == MergeResult::kReplaces || *merge == MergeResult::kReplacesConcurrent;
@@ -178,7 +192,7 @@ Refusal Merger::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
   return Refusal::kNone;
 }
 
-Refusal Merger::MergeFull(const SyncMessage& message, OnLoss on_loss) {
+Refusal Merger::MergeFull(const SyncMessage& message, Values values, OnLoss on_loss) {
   const auto failed = [&](const absl::Status& status) {
     group_->Note(absl::StrCat("cannot apply a full Sync: ", status.message()));
     return Refusal::kStorage;
@@ -191,6 +205,8 @@ Refusal Merger::MergeFull(const SyncMessage& message, OnLoss on_loss) {
   if (*dropped > kDropsMax) return Refusal::kBusy;
   const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
+    // The ledger needs its EndedWrites before the elements go.
+    if (values == Values::kSkipped && entry.version.value && !IsEndedWritesKey(entry.key)) continue;
     const absl::StatusOr<bool> replaced = ReplaceUnsent(entry, message.to);
     if (!replaced.ok()) return failed(replaced.status());
     const bool is_covered = data_->version_vector().Covers(entry.version.timestamp);
@@ -201,8 +217,9 @@ Refusal Merger::MergeFull(const SyncMessage& message, OnLoss on_loss) {
   return Refusal::kNone;
 }
 
-// The sender has no version of a key that this node has amended. With an old disk, this node may have amended
-// a base that was deleted in the meantime, so its version is merged with the collected tombstone.
+// The sender has no version of a key that this node has amended. With an old disk, or while it was given up,
+// this node may have amended a base that was deleted in the meantime, so its version is merged with the
+// collected tombstone.
 void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message) {
   const absl::StatusOr<const Version*> held = table_->Find(key);
   if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
@@ -228,6 +245,9 @@ absl::StatusOr<size_t> Merger::DropUnsent(const SyncMessage& message) {
     const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(key);
     if (!held.ok()) return held.status();
     if (!*held || !message.to.Covers(**held)) return absl::OkStatus();
+    // The sender may have swept the element before it knew that the ledger has to keep it.
+    if (const Version* const element = IsElementKey(key) ? table_->Find(key).value_or(nullptr) : nullptr)
+      table_->NoteSwept(key, *element);
     ++dropped;
     group_->changes_state = true;
     return table_->Drop(key);

@@ -47,6 +47,10 @@ class Merger {
   // the two are concurrent or belong to a system key. kBusy: the sender must repeat the message later.
   // kStorage: a version is unreadable. REQUIRES: TakeSiblings was called after the previous message.
   Refusal Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss);
+  // As Merge for a chunk of a full Sync, but stores none of its values.
+  Refusal Prune(const SyncMessage& message, OnLoss on_loss) {
+    return MergeFull(message, Values::kSkipped, on_loss);
+  }
   // Two concurrent versions of a key, with amendments.
   struct Siblings {
     Version held;
@@ -66,17 +70,20 @@ class Merger {
   void MergeAgain(const KeyedVersion& entry, OnLoss on_loss);
 
  private:
+  enum class Values { kMerged, kSkipped };
+
+  bool LacksCollectedTombstones(const SyncMessage& message) const;
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
   Refusal CannotMerge(const std::string& key, const absl::Status& why);
   void PrefetchUncovered(const SyncMessage& message);
-  bool MayAmendCollectedKey(const KeyedVersion& entry);
+  bool MayAmendCollectedKey(const KeyedVersion& entry, const SyncMessage& message);
   void ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message);
   bool AddSibling(const KeyedVersion& entry, const Version* rival);
   std::optional<Version> RecordAt(const std::string& key);
   Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
                      OnLoss on_loss);
   void NoteReceived(const Version& version);
-  Refusal MergeFull(const SyncMessage& message, OnLoss on_loss);
+  Refusal MergeFull(const SyncMessage& message, Values values, OnLoss on_loss);
   Refusal MergeRepair(const SyncMessage& message, OnLoss on_loss);
   absl::StatusOr<size_t> DropUnsent(const SyncMessage& message);
   absl::StatusOr<bool> ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to);

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -87,6 +88,13 @@ class Peer {
   uint64_t furthest_frame() const { return furthest_frame_; }
   void ResetFurthestFrame() { furthest_frame_ = 0; }
 
+  // Since when the peer has been absent; see Membership::ReviewAbsences.
+  const std::optional<uint64_t>& absent_since_ms() const { return absent_since_ms_; }
+  void set_absent_since_ms(std::optional<uint64_t> since_ms) { absent_since_ms_ = since_ms; }
+  // Whether this node cleans up without waiting for the peer.
+  bool is_given_up() const { return is_given_up_; }
+  void set_given_up(bool is_given_up) { is_given_up_ = is_given_up; }
+
   // For people: that the peer has a write for which this node is too small. Usually empty.
   const std::string& memory_problem() const { return memory_problem_; }
   void set_memory_problem(std::string problem) { memory_problem_ = std::move(problem); }
@@ -119,6 +127,8 @@ class Peer {
   uint64_t last_answer_ms_ = 0;
   uint64_t last_receipt_ms_ = 0;
   uint64_t furthest_frame_ = 0;
+  std::optional<uint64_t> absent_since_ms_;
+  bool is_given_up_ = false;  // Only while it is absent.
   std::string memory_problem_;
   Refusal last_refusal_ = Refusal::kNone;
   FollowerState follower_state_ = FollowerState::kOut;

@@ -215,6 +215,11 @@ void Receiver::Merged(LinkId link, const SyncMessage& message, uint64_t now_ms) 
   }
 }
 
+void Receiver::Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms) {
+  MergedFull(link, message, now_ms);
+  if (full_) full_->is_pruning = true;
+}
+
 void Receiver::LinkDown(LinkId link, uint64_t now_ms) {
   if (full_ && full_->link == link) {
     full_->is_linked = false;

@@ -28,6 +28,7 @@ struct IncomingFull {
   VersionVector to;
   std::string reached;
   uint64_t held_until_ms = 0;  // Other senders have to wait until then.
+  bool is_pruning = false;     // The values of some chunk were skipped.
 };
 
 // Checks that no counter exceeds the message's own and that all entries respect the store's limits. `known`:
@@ -65,6 +66,14 @@ class Receiver {
   // Records that the message was merged; it becomes durable with the group. During a full Sync, any message
   // but its next chunk makes it impossible to continue.
   void Merged(LinkId link, const SyncMessage& message, uint64_t now_ms);
+
+  // As Merged, for a chunk of a full Sync whose values were skipped.
+  void Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms);
+  // Whether the message continues such a full Sync, which must not raise the version vector. REQUIRES: it has
+  // passed Reaches.
+  bool IsPruning(const SyncMessage& message) const {
+    return message.full && !message.full->start.empty() && full_ && full_->is_pruning;
+  }
 
   // Whether the sender has to wait because another member is sending this node a full Sync or a long
   // catch-up.

@@ -198,6 +198,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
     collector_.LoadTombstoneAges();
   }
   if (!node_.IsDecided()) DecideIncarnation();
+  if (members_.ReviewAbsences(authority_, is_disk_short_)) horizon_ = HorizonTracker();
   collector_.BeginGroup();
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
@@ -387,8 +388,10 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
 }
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
-  if (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) return Refusal::kStorage;
-  if (!node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok()) return Refusal::kStorage;
+  const bool lacks_room = (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) ||
+                          !node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok();
+  const bool prunes = receiver_.IsPruning(message) || (lacks_room && MayPrune(message));
+  if (lacks_room && !prunes) return Refusal::kStorage;
   // A part of its first copy would make a full node reject even deletions; see IsFilling.
   if (!node_.CanStoreAll() && !data_.HasCountersOfOthers() && !IsFilling() && !EntriesOf(message).empty() &&
       (!message.last || message.to.IsCoveredBy(version_vector())))
@@ -399,8 +402,10 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   };
   const auto others_may_know_more = [this] { return members_.OthersMayKnowMore(); };
   if (message.IsCatchUp()) data_.table()->ExtendFloor(Finished(message.to));
-  const Refusal refusal = merger_.Merge(message, others_may_know_more, on_loss);
+  const Refusal refusal =
+      prunes ? merger_.Prune(message, on_loss) : merger_.Merge(message, others_may_know_more, on_loss);
   if (refusal != Refusal::kNone) return refusal;
+  if (prunes) return FinishPruning(link, message);
   if (message.last && (message.full || message.repair_buckets == 0)) {
     CompareOwnWrites(message.to.At(me()));
     data_.RaiseVersionVector(message.to);
@@ -410,6 +415,22 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   if (message.full && !message.last) data_.SetFilling(true);
   if (message.last) EndFillingIfComplete();
   return refusal;
+}
+
+// Suppose that a member returns with a disk full of keys that have long been deleted, and that the new keys
+// sort before them. The full Sync would never reach the ranges that make room. So the node *prunes*: it takes
+// only the deletions of the remaining ranges, and then refuses the end, so that the sender begins again.
+bool Replica::MayPrune(const SyncMessage& message) const {
+  return message.full && data_.HasCountersOfOthers() && !message.gc_watermark.IsCoveredBy(version_vector()) &&
+         !message.gc_watermark.IsCoveredBy(pruned_watermark_);
+}
+
+Refusal Replica::FinishPruning(LinkId link, const SyncMessage& message) {
+  receiver_.Pruned(link, message, group_.now_ms);
+  data_.SetFilling(true);
+  if (!message.last) return Refusal::kNone;
+  pruned_watermark_.RaiseAll(message.gc_watermark);
+  return Refusal::kStorage;
 }
 
 // A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
@@ -669,30 +690,41 @@ void Replica::RaiseFloors() {
 }
 
 Horizon Replica::AdvanceHorizon() {
-  return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
+  return horizon_.Advance({members_.StableAmongAwaited(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
 // Removes the expired values and empty collections of this node, and those of nodes that cannot: removed
-// ones, and full ones, which lack the writes that might extend a value. The removals of a group are one
-// event.
+// ones, and full ones, which lack the writes that might extend a value. A node that does not wait for all
+// members removes those of all nodes, because the others may still be waiting. The removals of a group are
+// one event.
+//
+// Suppose that A has the sole authority, and removes a hash just before B is in sync again. A fails, and B,
+// whose wall clock is behind, extends the hash. The removal must not merge late, so it is undoable.
 void Replica::ExpireDue() {
   if (!node_.IsDecided() || !node_.CanStore()) return;
   const auto expires_for = [this](const std::string& node_id) {
     const auto is_full = [&](const Peer& peer) {
       return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
     };
-    return node_id == options_.node_id || absl::c_any_of(peers(), is_full) ||
+    return node_id == options_.node_id || ExpiresEarly() || absl::c_any_of(peers(), is_full) ||
            (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
   const auto get_horizon = [this] { return AdvanceHorizon(); };
   const std::vector<std::string> emptied = collector_.SweepCollections(get_horizon, expires_for);
   if (DeletionRefusal()) return;
-  const std::vector<std::string> expired = collector_.FindExpired(get_horizon, expires_for);
+  using Expired = GarbageCollector::Expired;
+  const bool is_sole = authority_ == Authority::kSole;
+  const std::vector<std::string> expired = collector_.FindExpired(
+      get_horizon, expires_for, is_sole ? Expired::kByOwnClock : Expired::kWithinHorizon);
   std::vector<std::string> keys;
   absl::c_set_union(expired, emptied, std::back_inserter(keys));
+  if (keys.empty()) return;
   Proposal proposal;
+  proposal.is_undoable = is_sole;
   for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
-  if (!proposal.operations.empty() && !WriteNow(std::move(proposal)).ok()) collector_.FindExpiredAgain();
+  writer_.EndEvent();
+  if (!WriteNow(std::move(proposal)).ok()) collector_.FindExpiredAgain();
+  writer_.EndEvent();
 }
 
 absl::Status Replica::WriteRecord(std::vector<Operation> operations) {

@@ -119,11 +119,17 @@ class Replica {
 
   // Sets the room on the disk. The replica rejects large writes and messages that may need more.
   void SetFreeDiskBytes(uint64_t bytes) { node_.set_free_disk_bytes(bytes); }
+  // While the disk is short, the node gives up absent members, if it has the authority.
+  void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
   // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
   // the first group; otherwise that group confirms all writes.
   void SetFence(uint64_t fence);
+  // A replica opens with Authority::kShared. A change takes effect with the next group.
+  void SetAuthority(Authority authority) { authority_ = authority; }
+  // Whether the node removes expired values without waiting for all members.
+  bool ExpiresEarly() const { return authority_ == Authority::kSole || members_.HasGivenUpAny(); }
   // While it is on, the replica keeps the earlier versions of undoable writes, and sends these writes at
   // once.
   void LogUndoableWrites(bool is_on) { writer_.LogUndoableWrites(is_on); }
@@ -261,6 +267,8 @@ class Replica {
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
+  bool MayPrune(const SyncMessage& message) const;
+  Refusal FinishPruning(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
   void MergeSiblings(size_t first_key_change);
   void CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings);
@@ -300,6 +308,9 @@ class Replica {
   // bytes with the missing information.
   std::vector<std::pair<std::string, std::string>> corrections_;
   std::optional<Origin> whole_origin_;  // See RequireWholeEvents.
+  Authority authority_ = Authority::kShared;
+  bool is_disk_short_ = false;
+  VersionVector pruned_watermark_;  // Of the latest full Sync that has pruned all ranges.
   uint64_t merges_ = 0;
   uint64_t furthest_frame_ = 0;
   uint64_t floors_due_ms_ = 0;

@@ -60,6 +60,7 @@ struct ReplicaOptions {
   uint64_t relay_ms = 1000;           // If a peer lacks writes of another node for this long, relay them.
   uint64_t refused_retry_ms = 500;    // How often a refused peer is greeted.
   uint64_t answer_fresh_ms = 2000;    // Older answers do not count for convergence.
+  uint64_t absence_ms = 10'000;       // A node with a short disk waits this long for a silent peer.
   uint64_t repair_after_ms = 2000;    // If contents differ for this long, repair them.
   uint64_t window_bytes = 4u << 20;   // Approximate limit of unanswered data for each peer.
   uint64_t chunk_bytes = 128u << 10;  // Approximate size of a catch-up chunk.

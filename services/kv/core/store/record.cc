@@ -167,7 +167,8 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   if (has_key_gc_watermark) PutVersionVector(data.key_gc_watermark, &out);
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
-  for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
+  for (const uint64_t number :
+       {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones, data.key_tombstones})
     PutVarint(number, &out);
   if (data.redis_writes.empty()) return out;
   PutVersionVector(data.redis_writes, &out);
@@ -203,7 +204,8 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
       (flags & kHasKeyGcWatermark) != 0 ? GetVersionVector(&decoder) : state.gc_watermark;
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
-  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones})
+  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones,
+                           &state.key_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done()) {
     state.redis_writes = GetVersionVector(&decoder);

@@ -95,9 +95,10 @@ struct Dictionary {
 // The part that describes the stored versions. Only DataSet and its Table change it.
 struct DataState {
   VersionVector version_vector;
-  uint64_t keys = 0;        // Keys with a value, without system keys and elements.
-  uint64_t tombstones = 0;  // Also those of elements.
-  uint64_t max_write = 0;   // The greatest counter of all known writes.
+  uint64_t keys = 0;            // Keys with a value, without system keys and elements.
+  uint64_t tombstones = 0;      // Also those of elements.
+  uint64_t key_tombstones = 0;  // Without those of elements.
+  uint64_t max_write = 0;       // The greatest counter of all known writes.
   // The hash that nodes compare, and that of the stored elements that it leaves out; see collections.h.
   ContentHash hash;
   ContentHash hidden_hash;

@@ -350,6 +350,8 @@ void Table::Clear(Slot* slot) {
     // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
     uint64_t* const count = CountOf(*slot);
     if (count != nullptr && *count > 0) --*count;
+    if (slot->now->is_tombstone && IsClientKey(slot->key) && state_->key_tombstones > 0)
+      --state_->key_tombstones;
   }
   slot->now.reset();
   std::string().swap(slot->record);
@@ -427,6 +429,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .kind = version.value ? version.value->kind : Value::Kind::kText};
   if (part) HashOf(*slot).Add(slot->key, *part);
   if (uint64_t* const count = CountOf(*slot)) ++*count;
+  if (version.IsTombstone() && IsClientKey(slot->key)) ++state_->key_tombstones;
   state_->max_write = std::max(state_->max_write, version.timestamp.counter);
   if (greatest_key_ && slot->key > *greatest_key_) *greatest_key_ = slot->key;
   UpdateCollections(*slot, before, &version);

@@ -167,6 +167,9 @@ class Table {
 
   // The number of all tombstones. DataState::tombstones excludes those of system keys.
   uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
+  // The numbers of the clients' keys with a value, and with a tombstone.
+  uint64_t keys() const { return state_->keys; }
+  uint64_t key_tombstones() const { return state_->key_tombstones; }
   // The number of keys in the lists of tombstones that no longer have a tombstone there.
   uint64_t outdated_tombstones() const {
     return state_->listed_tombstones - std::min(state_->listed_tombstones, tombstones());

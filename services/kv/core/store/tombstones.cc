@@ -101,6 +101,12 @@ std::vector<TombstoneCollector::Indexed> TombstoneCollector::ReadNext(const Stor
   return lists;
 }
 
+uint64_t TombstoneCollector::AgedUpTo(const Table& table, uint64_t now_ms) {
+  const uint64_t briefly_aged = crowding_history_.AgedUpTo(now_ms);
+  const bool is_crowded = table.key_tombstones() > std::max(kCrowdingTombstonesMin, table.keys());
+  return std::max(stable_history_.AgedUpTo(now_ms), is_crowded ? briefly_aged : 0);
+}
+
 // An unreadable version stays in its list.
 void TombstoneCollector::Thin(const Store& store, Table* table, size_t count_max) {
   const auto cursor = store.Scan(Space::kTombstones, std::exchange(thinning_position_, ""), "");
@@ -144,13 +150,15 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
     const uint64_t stable_counter = stable();
     if (stable_history_.Note(stable_counter, now_ms) && table->tombstones() > 0)
       batch->Put(Space::kMeta, std::string(kStableHistoryKey), stable_history_.Encode(now_ms, unix_ms));
+    crowding_history_.Note(stable_counter, now_ms);
     // A new member may lack tombstones that had aged before it joined, so age alone is not enough.
-    until_ = has_too_many() ? stable_counter : std::min(stable_counter, stable_history_.AgedUpTo(now_ms));
+    const uint64_t aged = AgedUpTo(*table, now_ms);
+    until_ = has_too_many() ? stable_counter : std::min(stable_counter, aged);
     if (from_ > until_) return;
     position_ = FirstTombstoneListKey(from_);
     remaining_ = until_ + 1;
   }
-  const uint64_t aged = stable_history_.AgedUpTo(now_ms);
+  const uint64_t aged = AgedUpTo(*table, now_ms);
   const uint64_t excess = has_too_many() ? table->tombstones() - options_.tombstones_max : 0;
   std::vector<Indexed> lists = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
   std::vector<absl::string_view> keys;

@@ -3,6 +3,9 @@
 // elements, so their tombstones have a collector of their own, without a retention time. Those of a queue
 // then go before the store has written them to its tables.
 //
+// A scan has to skip the tombstones between its keys. So tombstones that outnumber the keys are *crowding*,
+// and the oldest of them are kept only for a few seconds, in which a connected watch reports them.
+//
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_TOMBSTONES_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_TOMBSTONES_H_
@@ -75,6 +78,9 @@ class TombstoneCollector {
   explicit TombstoneCollector(const Options& options)
       : options_(options), stable_history_(options.retention_ms) {}
 
+  static constexpr uint64_t kCrowdingRetentionMs = 10'000;
+  static constexpr uint64_t kCrowdingTombstonesMin = 5000;  // A scan skips fewer in a few milliseconds.
+
   // Restores the ages of tombstones after a restart. After an error, they are kept for the whole retention
   // time again.
   absl::Status Load(const Store& store, uint64_t now_ms, uint64_t unix_ms);
@@ -98,12 +104,15 @@ class TombstoneCollector {
   // Reads the next lists of the index, and moves position_ behind them. Stops at the first one that will
   // probably stay: it is above `aged`, and `excess` others precede it.
   std::vector<Indexed> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
+  // Returns the highest counter whose tombstones have been stable for long enough.
+  uint64_t AgedUpTo(const Table& table, uint64_t now_ms);
   void Thin(const Store& store, Table* table, size_t count_max);
 
   Options options_;
   StableHistory stable_history_;
-  uint64_t from_ = 0;                     // Where the next sweep starts.
-  uint64_t due_ms_ = 0;                   // When the next sweep may begin.
+  StableHistory crowding_history_{kCrowdingRetentionMs};  // Begins again after a restart.
+  uint64_t from_ = 0;                                     // Where the next sweep starts.
+  uint64_t due_ms_ = 0;                                   // When the next sweep may begin.
   std::string position_;                  // Where the present sweep continues; empty: no sweep.
   std::string thinning_position_;         // The same for a thinning pass.
   bool has_thinned_ = false;              // Since the latest sweep began.

@@ -228,7 +228,7 @@ std::string Audit(const StoreReader& store) {
   for (const auto& [key, version] : versions) {
     if (!IsValidVersionOf(key, version)) return "a version does not fit its key";
     if (!IsSystemKey(key) && version.IsTombstone()) ++counted.tombstones;
-    if (IsClientKey(key) && version.value) ++counted.keys;
+    if (IsClientKey(key)) ++(version.value ? counted.keys : counted.key_tombstones);
     if (version.expires_unix_ms != 0) {
       const KeyCounts::Entry entry = {key, version.timestamp.origin.node_id, version.expires_unix_ms,
                                       ParseRecord(**store.Get(Space::kData, key))->extension_ms};
@@ -251,6 +251,7 @@ std::string Audit(const StoreReader& store) {
   if (!wrong.empty()) return wrong;
   if (counted.recounts != state->recounts || counted.sweeps != state->sweeps)
     return "the state counts the recounts or sweeps wrongly";
+  if (counted.key_tombstones != state->key_tombstones) return "the state counts the deleted keys wrongly";
   if (counted.keys != state->keys || counted.tombstones != state->tombstones) {
     return absl::StrCat("the state counts ", state->keys, " keys and ", state->tombstones,
                         " tombstones, but the store has ", counted.keys, " and ", counted.tombstones);

@@ -86,6 +86,10 @@ void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
   }
   health.MoveTo(families);
   AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_given_up",
+      "1 while the node cleans up without waiting for the absent peer.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(peer.given_up() ? 1 : 0); }, families);
+  AddOfPeers(
       replica, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
       "Time since the last answer of the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {

@@ -1,0 +1,357 @@
+// Clean-up without an absent member, and the return of that member.
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <tuple>
+
+#include "absl/strings/str_cat.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/tombstones.h"
+#include "services/kv/core/testing/operations.h"
+#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+class AbsentMemberTest : public testing::ReplicaTest {
+ protected:
+  using Values = std::map<std::string, std::string>;  // An element goes by "key.name".
+  static constexpr testing::NodeIndex kA = 0, kB = 1;
+  static constexpr uint64_t kGiveUpMs = 15'000;
+  static constexpr uint64_t kHourMs = 3'600'000;
+  static constexpr char kGreeting[] = "greeting";  // A node without any write of its peer counts as new.
+
+  explicit AbsentMemberTest(uint64_t tombstone_retention_ms = 0)
+      : ReplicaTest({.chunk_bytes = 300, .tombstone_retention_ms = tombstone_retention_ms}) {
+    for (const auto node : {kA, kB}) {
+      Put(node, kGreeting, "1");
+      Settle();
+    }
+  }
+
+  void Write(testing::NodeIndex node, std::string key, Action action, bool is_undoable = false) {
+    Proposal proposal;
+    proposal.operations.emplace_back(std::move(key), std::move(action));
+    proposal.is_undoable = is_undoable;
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
+  }
+  void Put(testing::NodeIndex node, std::string key, std::string text, uint64_t ttl_ms = 0) {
+    Write(node, std::move(key),
+          testing::PutText(std::move(text), ttl_ms == 0 ? Expiry() : Expiry::After(ttl_ms)));
+  }
+  void PutField(testing::NodeIndex node, std::string key, std::string name, std::string text) {
+    MapChange map;
+    map.fields.push_back({std::move(name), Value{Value::Kind::kText, std::move(text)}});
+    Write(node, std::move(key), action::ChangeFields{std::move(map)});
+  }
+  void Expire(testing::NodeIndex node, std::string key, uint64_t ttl_ms) {
+    Write(node, std::move(key), action::Expire{{Expiry::After(ttl_ms)}});
+  }
+  void Delete(testing::NodeIndex node, std::string key) { Write(node, std::move(key), action::Delete()); }
+
+  void SetDiskShort(testing::NodeIndex node, bool is_short = true) {
+    cluster_.Run(node, [&](Replica* replica) { replica->SetDiskShort(is_short); });
+  }
+  void SetAuthority(testing::NodeIndex node, Authority authority) {
+    cluster_.Run(node, [&](Replica* replica) { replica->SetAuthority(authority); });
+  }
+  void Cut() {
+    cluster_.Pause(kB);
+    cluster_.Disconnect(kA, kB);
+    cluster_.wire().clear();
+  }
+  void Mend() {
+    cluster_.MendAll();
+    cluster_.Connect();
+  }
+  void Pass(uint64_t duration_ms) {
+    for (const uint64_t end_ms = cluster_.now_ms() + duration_ms; cluster_.now_ms() < end_ms;) Settle();
+  }
+  // Delivers the packets one by one, until the condition holds. Loses those for which `is_lost` holds.
+  void RunUntil(const std::function<bool()>& condition,
+                const std::function<bool(const testing::Packet&)>& is_lost = nullptr) {
+    for (int step = 0; step < 10'000 && !condition(); ++step) {
+      if (cluster_.wire().empty()) cluster_.Advance(50);
+      for (const auto node : {kA, kB}) cluster_.Run(node, [](Replica*) {});
+      if (cluster_.wire().empty()) continue;
+      const testing::Packet packet = cluster_.wire().front();
+      cluster_.wire().pop_front();
+      if (!is_lost || !is_lost(packet)) cluster_.Receive(packet.to, {packet});
+    }
+    ASSERT_TRUE(condition());
+  }
+
+  bool HasGivenUp(testing::NodeIndex node) const { return cluster_.replica(node).peers()[0].is_given_up(); }
+  uint64_t TombstonesAt(testing::NodeIndex node) const {
+    return cluster_.replica(node).data_state().tombstones;
+  }
+  // Includes expired values and dead elements, as long as they take room.
+  Values StoredAt(testing::NodeIndex node) const {
+    Values values;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
+      if (const std::optional<ElementKey> element = ParseElementKey(key)) {
+        values[absl::StrCat(element->key, ".", element->name)] = version.value->bytes;
+      } else if (key != kGreeting && IsClientKey(key) && !version.IsHeader()) {
+        values[key] = version.value->bytes;
+      }
+    }
+    return values;
+  }
+  Values Losers() const {
+    Values values;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(kA), testing::Tombstones::kLeftOut)) {
+      if (!IsConflictKey(key)) continue;
+      const Conflict conflict = ReadConflict(key, version).value();
+      values[conflict.field ? absl::StrCat(conflict.key, ".", *conflict.field) : conflict.key] =
+          conflict.loser.value.value_or(Value()).bytes;
+    }
+    return values;
+  }
+  // Ends the cut, and returns the data on which the nodes agree.
+  Values Rejoin() {
+    Mend();
+    Pass(20'000);
+    for (const auto node : {kA, kB}) {
+      const Replica& replica = cluster_.replica(node);
+      EXPECT_TRUE(replica.Converged());
+      EXPECT_EQ(replica.readiness(), Readiness::kReady);
+      EXPECT_FALSE(HasGivenUp(node));
+      EXPECT_EQ(replica.peers()[0].link().repair().repaired_buckets(), 0);
+      EXPECT_EQ(testing::Audit(cluster_.disk(node)), "");
+    }
+    EXPECT_EQ(StoredAt(kA), StoredAt(kB));
+    return StoredAt(kA);
+  }
+};
+
+TEST_F(AbsentMemberTest, WaitsUntilTheDiskIsShortAndThenUntilTheMemberReturns) {
+  Put(kA, "deleted", "1");
+  Put(kB, "expired", "1", /*ttl_ms=*/8000);
+  PutField(kB, "hash", "a", "1");
+  Expire(kB, "hash", 8000);
+  Settle();
+  Cut();
+  Delete(kA, "deleted");
+  Pass(2 * kGiveUpMs);
+  EXPECT_EQ(StoredAt(kA), (Values{{"expired", "1"}, {"hash.a", "1"}}));
+  EXPECT_EQ(TombstonesAt(kA), 1u);
+
+  SetDiskShort(kA);
+  Settle();
+  EXPECT_EQ(StoredAt(kA), Values());
+  EXPECT_EQ(TombstonesAt(kA), 0u);
+  EXPECT_TRUE(cluster_.replica(kA).members().StabilityBlockers().empty());
+  SetDiskShort(kA, false);
+  Settle();
+  EXPECT_TRUE(HasGivenUp(kA));
+  EXPECT_EQ(Rejoin(), Values());
+}
+
+TEST_F(AbsentMemberTest, NeitherAShortAbsenceNorAPauseOfTheNodeCounts) {
+  SetDiskShort(kA);
+  cluster_.Advance(kHourMs);
+  cluster_.RunUntilIdle(kA);
+  EXPECT_FALSE(HasGivenUp(kA));
+  Settle();
+  Cut();
+  Settle();
+  EXPECT_FALSE(HasGivenUp(kA));
+}
+
+TEST_F(AbsentMemberTest, ANodeWithoutAuthorityWaitsAgain) {
+  SetDiskShort(kA);
+  Cut();
+  Pass(kGiveUpMs);
+  SetAuthority(kA, Authority::kNone);
+  Put(kA, "expired", "1", /*ttl_ms=*/10);
+  Pass(kGiveUpMs);
+  EXPECT_EQ(StoredAt(kA), (Values{{"expired", "1"}}));
+}
+
+TEST_F(AbsentMemberTest, TheSoleAuthorityRemovesTheValuesOfAllNodesAtOnceButKeepsTheirTombstones) {
+  Write(kB, "counter", action::Increment{1, ChangeIfGiven(Expiry::After(8000))});
+  Settle();
+  Cut();
+  SetAuthority(kA, Authority::kSole);
+  Write(kA, "counter", action::Increment{1});
+  recorder_.key_events.clear();
+  cluster_.Run(kA, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+  Settle();
+  EXPECT_EQ(StoredAt(kA), Values());
+  EXPECT_EQ(recorder_.key_events, (testing::Recorder::KeyEvents{{"counter", KeyEvent::Kind::kExpired}}));
+  EXPECT_EQ(TombstonesAt(kA), 1u);
+  EXPECT_EQ(Rejoin(), Values());
+  EXPECT_EQ(cluster_.replica(kA).peers()[0].link().full_syncs_sent(), 0u);
+}
+
+// B has become the primary without the removal, and its wall clock is behind.
+TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeARedisWrite) {
+  PutField(kA, "cart", "tea", "1");
+  Expire(kA, "cart", 8000);
+  Settle();
+  Cut();
+  cluster_.SetWallOffset(kB, -5000);
+  SetAuthority(kA, Authority::kSole);
+  cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  Settle();
+  ASSERT_EQ(TombstonesAt(kA), 1u);
+  Expire(kB, "cart", kHourMs);
+  cluster_.Run(kA, [](Replica* replica) {
+    replica->SetAuthority(Authority::kNone);
+    EXPECT_EQ(replica->Undo(/*kept_counter=*/0).value(), 1u);
+  });
+  EXPECT_EQ(Rejoin(), (Values{{"cart.tea", "1"}}));
+}
+
+TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten) {
+  Put(kB, "job", "1");
+  Settle();
+  Cut();
+  cluster_.Run(kB, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  Write(kB, "job", testing::PutText("2"), /*is_undoable=*/true);
+  SetDiskShort(kA);
+  Delete(kA, "job");
+  Pass(kGiveUpMs);
+  cluster_.Run(kB, [](Replica* replica) { EXPECT_EQ(replica->Undo(/*kept_counter=*/0).value(), 1u); });
+  EXPECT_EQ(Rejoin(), Values());
+  EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
+}
+
+// B writes keys that A deletes and forgets. The parameters: whether B gives A up, too, and whose messages
+// arrive first.
+class ReturnTest : public AbsentMemberTest,
+                   public ::testing::WithParamInterface<std::tuple<bool, testing::NodeIndex>> {};
+
+TEST_P(ReturnTest, TheWritesOfTheMemberSurviveOrAreInTheLedgerAndNothingElseReturns) {
+  const auto [is_mutual, first] = GetParam();
+  for (const char* key : {"untouched", "put", "of B"}) Put(kA, key, "old");
+  Put(kA, "session", "alice", kHourMs);
+  Put(kA, "counter", "10");
+  Write(kB, "own counter", action::Increment{1});
+  PutField(kA, "hash", "old", "1");
+  Settle();
+  Cut();
+  Put(kB, "put", "new");
+  Put(kB, "created", "new");
+  Expire(kB, "session", 2 * kHourMs);
+  Write(kB, "counter", action::Increment{5});
+  Write(kB, "own counter", action::Increment{5});
+  PutField(kB, "hash", "new", "2");
+  PutField(kB, "both", "of B", "3");
+  Delete(kB, "of B");
+  for (const char* key : {"untouched", "put", "session", "counter", "own counter", "hash"}) Delete(kA, key);
+  for (int i = 0; i < 100; ++i) Delete(kA, "later");
+  SetDiskShort(kA);
+  SetDiskShort(kB, is_mutual);
+  Pass(kGiveUpMs);
+  ASSERT_EQ(TombstonesAt(kA), 0u);
+  PutField(kA, "both", "of A", "4");
+  for (const auto node : {kA, kB}) {
+    cluster_.Crash(node, testing::Notice::kAtOnce);
+    ASSERT_TRUE(cluster_.Start(node).ok());
+  }
+  Settle();
+
+  const VersionVector writes = cluster_.replica(first).version_vector();
+  Mend();
+  RunUntil([&, first = first] { return writes.IsCoveredBy(cluster_.replica(1 - first).version_vector()); },
+           [first = first](const testing::Packet& packet) {
+             return packet.to == first && !packet.IsAnswer() &&
+                    !std::get<SyncMessage>(packet.body).IsGreeting();
+           });
+  EXPECT_EQ(
+      Rejoin(),
+      (Values{{"put", "new"}, {"created", "new"}, {"counter", "5"}, {"hash.new", "2"}, {"both.of A", "4"}}));
+  EXPECT_EQ(Losers(), (Values{{"own counter", "6"}, {"both.of B", "3"}}));
+}
+
+INSTANTIATE_TEST_SUITE_P(Orders, ReturnTest,
+                         ::testing::Combine(::testing::Bool(), ::testing::Values<testing::NodeIndex>(0, 1)));
+
+TEST_F(AbsentMemberTest, TwoNodesThatHaveGivenEachOtherUpFinishTheirInterruptedFullSyncs) {
+  Cut();
+  for (const auto node : {kA, kB}) {
+    for (int i = 0; i < 50; ++i) Put(node, absl::StrCat(i, "/", node), "1");
+    Delete(node, "deleted");
+    SetDiskShort(node);
+  }
+  Pass(kGiveUpMs);
+  Mend();
+  RunUntil([&] { return cluster_.replica(kA).IsFilling() && cluster_.replica(kB).IsFilling(); });
+  Cut();
+  for (const auto node : {kA, kB}) Put(node, absl::StrCat("later/", node), "1");
+  EXPECT_EQ(Rejoin().size(), 102u);
+}
+
+// The new keys sort before the old ones, which take all of B's room.
+TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
+  for (int i = 0; i < 20; ++i) Put(kA, absl::StrCat("old", i), "1");
+  Put(kA, "other", "1");
+  Settle();
+  Cut();
+  for (int i = 0; i < 20; ++i) {
+    Delete(kA, absl::StrCat("old", i));
+    Put(kA, absl::StrCat("new", i), std::string(100, 'x'));
+  }
+  SetDiskShort(kA);
+  Pass(kGiveUpMs);
+  cluster_.Run(kB, [](Replica* replica) {
+    replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kDeletions);
+  });
+  Mend();
+  Pass(20'000);
+  EXPECT_EQ(StoredAt(kB), (Values{{"other", "1"}}));
+  EXPECT_EQ(cluster_.replica(kB).readiness(), Readiness::kFilling);
+  cluster_.Run(kB, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  EXPECT_EQ(Rejoin().size(), 21u);
+}
+
+class RetainedTombstoneTest : public AbsentMemberTest {
+ protected:
+  RetainedTombstoneTest() : AbsentMemberTest(/*tombstone_retention_ms=*/kHourMs) {}
+};
+
+// The removed field makes a full Sync necessary, which must not drop the elements unnoticed.
+TEST_F(RetainedTombstoneTest, AnExtensionRevivesAStringAndBringsAHashIntoTheLedger) {
+  Put(kA, "session", "alice", /*ttl_ms=*/8000);
+  for (const char* key : {"cart", "other"}) PutField(kA, key, "tea", "1");
+  Expire(kA, "cart", 8000);
+  Settle();
+  Cut();
+  for (const char* key : {"session", "cart"}) Expire(kB, key, kHourMs);
+  MapChange removal;
+  removal.fields.push_back({"tea"});
+  Write(kA, "other", action::ChangeFields{removal});
+  SetDiskShort(kA);
+  Pass(kGiveUpMs);
+  ASSERT_EQ(StoredAt(kA), Values());
+  EXPECT_EQ(Rejoin(), (Values{{"session", "alice"}}));
+  EXPECT_EQ(Losers(), (Values{{"cart.tea", "1"}}));
+}
+
+TEST_F(RetainedTombstoneTest, TombstonesThatCrowdOutTheKeysGoAfterSeconds) {
+  constexpr uint64_t kKept = TombstoneCollector::kCrowdingTombstonesMin;
+  cluster_.Run(kA, [](Replica* replica) {
+    for (uint64_t i = 0; i < kKept + 1000; i += 100) {
+      Proposal proposal;
+      for (uint64_t key = i; key < i + 100; ++key)
+        proposal.operations.emplace_back(absl::StrCat(key), action::Delete());
+      replica->Propose(std::move(proposal));
+    }
+  });
+  Settle();
+  EXPECT_EQ(TombstonesAt(kA), kKept + 1000) << "a connected watch needs a moment";
+  Pass(2 * TombstoneCollector::kCrowdingRetentionMs);
+  for (const auto node : {kA, kB}) {
+    EXPECT_LE(TombstonesAt(node), kKept);
+    EXPECT_GE(TombstonesAt(node), kKept - 500);
+  }
+}
+
+}  // namespace
+}  // namespace lamppost::kv
