@@ -90,6 +90,7 @@ void Node::Start(RedisMode mode) {
   options.live_gather_bytes = std::min(options.live_gather_bytes, setup.window_bytes);
   options.tombstone_retention_ms = setup.tombstone_retention_ms;
   options.absence_ms = 200;
+  options.undo_group_bytes = setup.undo_group_bytes;
   ++process_;
   const auto failover = mode == RedisMode::kPrimary ? std::make_optional(failover_options_) : std::nullopt;
   node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
@@ -333,6 +334,7 @@ void Node::BeginGroup() {
   }
   is_in_group_ = true;
   ReportFreeSpace();
+  has_undone_ = replica_->IsUndoing();
   node_->Begin(UnixUs());
   published_.unix_ms_max = group_unix_ms_ = UnixUs() / 1000;
   if (is_first_group_) return StageGroup();
@@ -382,7 +384,7 @@ void Node::StageGroup() {
   if (!is_first_group_) FeedFailover();
   const uint64_t undone_keys = failover_ == nullptr ? 0 : failover_->status().undone_keys;
   output_ = node_->Stage();
-  has_undone_ = failover_ != nullptr && failover_->status().undone_keys > undone_keys;
+  has_undone_ |= failover_ != nullptr && failover_->status().undone_keys > undone_keys;
   route_->AddCommit(*node_);
   published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
   if (output_->batch.empty()) return CommitGroup();
@@ -535,10 +537,24 @@ void Node::EndGroup(RawNode::Ready ready) {
     is_in_group_ = false;
     executions_.clear();
     if (is_stopping_ && failover_->HasStopped()) return Kill();
+    if (has_undone_ && replica_->IsUndoing()) ConsiderInterruptingUndo();
     if (std::exchange(is_first_group_, false)) {
       for (const StreamKind kind : {kSyncs, kHeartbeats}) Connect(/*peer=*/0, kind);
     }
     PlanNextGroup();
+  });
+}
+
+// An undo is too short for the planned faults to hit it often. The process returns at once.
+void Node::ConsiderInterruptingUndo() {
+  run_->Count("event an undo takes a further group");
+  if (has_interrupted_undo_ || !run_->random.Percent(20)) return;
+  has_interrupted_undo_ = true;
+  After(run_->random.Below(500), Thread::kLinks, [this] {
+    if (is_stopping_ || failover_ == nullptr || !replica_->IsUndoing()) return;
+    run_->Count("event a crash interrupts an undo");
+    run_->setup.durability == Durability::kSync ? LosePower() : Kill();
+    Start();
   });
 }
 

@@ -185,6 +185,7 @@ class Node {
   void FeedFailover();
   void KeepAlive(uint64_t progress_ms);
   void EndGroup(RawNode::Ready ready);
+  void ConsiderInterruptingUndo();
   void Publish(bool has_written);
   void PlanNextGroup();
   void Dispatch(const Output& output);
@@ -223,6 +224,7 @@ class Node {
   uint64_t pauses_ = 0;  // As PauseWatch counts them.
   // The latest hang of more than 3 s.
   uint64_t long_hang_began_ms_ = 0;
+  bool has_interrupted_undo_ = false;
   uint64_t process_ = 0;  // Rises at each start and end.
 
   // The state of the process.

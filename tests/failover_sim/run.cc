@@ -14,6 +14,7 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
   setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
+  if (seed % 3 == 2) setup.undo_group_bytes = sim::Random(seed + 1).Pick<uint64_t>({1, 3000});
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});

@@ -94,6 +94,7 @@ struct Setup {
   size_t frame_bytes = 0;  // 0: Syncs travel whole, and are not encoded.
   uint64_t tombstone_retention_ms = 0;
   bool has_short_disks = false;  // A node with a claim gives up its absent peer.
+  uint64_t undo_group_bytes = 4u << 20;
 
   uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
   bool HasCuts() const { return weather == Weather::kCuts || weather == Weather::kChaos; }

@@ -7,6 +7,7 @@ set -euo pipefail
 counts=$("$1" --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'undo of a large DEL' <<<"$counts"
 grep -q 'undo of a large RENAME' <<<"$counts"
+grep -q 'a crash interrupts an undo' <<<"$counts"
 grep -q 'a write shares a header' <<<"$counts"
 grep -q 'a write waits for the backlog' <<<"$counts"
 grep -q 'an event has several frames' <<<"$counts"

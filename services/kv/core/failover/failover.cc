@@ -207,6 +207,11 @@ void Failover::Decide() {
     SettleUnconfirmed(*peer);
     RaiseFence(peer->state().fence, peer->state().claims);
   }
+  // During a large undo, the node may have half of a transaction. So it neither follows nor votes.
+  if (replica_->IsUndoing()) {
+    if (state_.role != Role::kWaiting) BecomeWaiting("it undoes its unacknowledged writes");
+    return;
+  }
   // Suppose that three members have stopped with different fences. They take no heartbeats, and so would
   // never exchange their last writes, or the removal of a member. So they take the fences from the answers to
   // Syncs.
@@ -452,6 +457,7 @@ void Failover::PursueClaim() {
 // | is the primary, and its peer is in sync       | releases                                        |
 // | gives a lease, or has a third member          | watches                                         |
 // | is the primary                                | claims, unless its peer is about to get in sync |
+// | undoes writes                                 | watches                                         |
 // | stops or lacks data, or its peer is only busy | watches                                         |
 // | has given a lease that may still last         | watches                                         |
 // | is a dropped replica                          | claims, unless it has only just returned        |
@@ -468,6 +474,7 @@ Failover::Aim Failover::ChooseAim() const {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
+  if (replica_->IsUndoing()) return Aim::kWatch;
   if (!state_.MayStand() || !replica_->IsIncarnationDecided() || detector_.IsPeerBusy()) return Aim::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
   if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())

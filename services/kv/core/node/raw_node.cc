@@ -227,7 +227,7 @@ absl::Status RawNode::CommitAndFlush() {
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
-  // A large undo sends no heartbeats, but is no hang.
+  // The plan of a large undo sends no heartbeats, but is no hang.
   if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();
   feed();
   return failover_->KeepAlive(NowMs());

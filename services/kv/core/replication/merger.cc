@@ -288,14 +288,13 @@ absl::StatusOr<bool> Merger::ReplaceUnsent(const KeyedVersion& entry, const Vers
   return true;
 }
 
-absl::StatusOr<std::map<std::string, UndoLog::Step>> Merger::PlanUndo(uint64_t kept_counter) {
-  absl::StatusOr<std::map<std::string, UndoLog::Step>> steps =
-      data_->undo_log()->Plan(*store_, data_->state().dictionary, kept_counter);
-  if (!steps.ok()) return steps;
-  for (const auto& [key, step] : *steps) {
-    if (absl::Status status = table_->Find(key).status(); !status.ok()) return status;
-  }
-  return steps;
+absl::StatusOr<UndoLog::Step> Merger::TakeUndoStep() {
+  absl::StatusOr<UndoLog::Step> step = data_->undo_log()->TakeStep(*store_, data_->state().dictionary);
+  if (!step.ok()) return step;
+  absl::Status status = table_->Find(step->key).status();
+  status.Update(table_->Find(std::string(OwnerOf(step->key))).status());
+  if (!status.ok()) return status;
+  return step;
 }
 
 void Merger::Restore(const std::string& key, const std::optional<Version>& before) {

@@ -61,10 +61,9 @@ class Merger {
   // or message.
   std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
 
-  // See Replica::Undo. Also reads the keys of the steps, so that Restore cannot fail in this group.
-  // DATA_LOSS: a record is damaged.
-  absl::StatusOr<std::map<std::string, UndoLog::Step>> PlanUndo(uint64_t kept_counter);
-  // Puts an earlier version, or none, in the place of the present one. REQUIRES: PlanUndo has named the key.
+  // As UndoLog::TakeStep. Also reads the key, so that Restore cannot fail in this group.
+  absl::StatusOr<UndoLog::Step> TakeUndoStep();
+  // Puts an earlier version, or none, in the place of the present one. REQUIRES: it is that of a step.
   void Restore(const std::string& key, const std::optional<Version>& before);
   // Merges a received version into a restored key. Otherwise as Merge.
   void MergeAgain(const KeyedVersion& entry, OnLoss on_loss);

@@ -11,6 +11,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/resolution.h"
+#include "services/kv/core/store/progress.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/element.h"
@@ -202,6 +203,10 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   collector_.BeginGroup();
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
+  if (IsUndoing()) {
+    if (MayContinueUndo()) ContinueUndo();
+    return;
+  }
   // After the functions that combine snapshots with the present state, because the store still has the
   // collected tombstones.
   collector_.CollectTombstones([this] { return AdvanceHorizon().stable; });
@@ -297,7 +302,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
     const absl::Status status = writer_.ReadForResult(proposal.operations.front(), &**replayed);
     return status.ok() ? *std::move(replayed) : status;
   }
-  if (proposal.ReadsKeys() || proposal.resolution_request) {
+  if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
   }
   if (proposal.transact) {
@@ -378,6 +383,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
   if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
   if (node_.IsFencedFrom(message.fence)) return Refusal::kOtherFence;
   if (!node_.CanStore() || node_.state().removed) return Refusal::kStorage;
+  if (IsUndoing()) return Refusal::kBusy;
   const auto on_progress = [this](size_t steps) { data_.table()->NoteProgress(steps); };
   if (Refusal refusal = CheckContent(message, data_.version_vector(), on_progress); refusal != Refusal::kNone)
     return refusal;
@@ -502,27 +508,45 @@ void Replica::SetFence(uint64_t fence) {
 
 absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
+  if (IsUndoing()) return 0;
   writer_.EndEvent();
-  absl::StatusOr<std::map<std::string, UndoLog::Step>> steps = merger_.PlanUndo(kept_counter);
-  if (!steps.ok()) return steps.status();
-  Confirm(UINT64_MAX);
+  const absl::StatusOr<size_t> keys = data_.undo_log()->BeginUndo(
+      *store_, kept_counter, [this](size_t bytes) { data_.table()->NoteProgress(StepsForARecord(bytes)); });
+  if (!keys.ok()) return keys;
   sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
-  for (auto& [key, step] : *steps) {
-    const Version* const present = *data_.table()->Find(key);
-    const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
-    merger_.Restore(key, std::exchange(step.before, std::nullopt));
-    for (Version& received : step.received) {
-      const size_t first_key_change = key_changes()->Seal();
-      merger_.MergeAgain({key, std::move(received)},
-                         [this](const std::string& key, const Version& winner, const Version& loser) {
-                           OnLoss(key, winner, loser);
-                         });
-      MergeSiblings(first_key_change);
+  ContinueUndo();
+  return keys;
+}
+
+// The table keeps each key that the undo has changed until the commit, with its earlier and its present
+// value.
+void Replica::ContinueUndo() {
+  const uint64_t read_bytes_end = data_.table()->read_bytes() + options_.undo_group_bytes;
+  while (IsUndoing()) {
+    if (absl::StatusOr<UndoLog::Step> step = merger_.TakeUndoStep(); step.ok()) {
+      UndoKey(*std::move(step));
+    } else {
+      group_.Warn(absl::StrCat("cannot undo the writes of a key, so they merge: ", step.status().message()));
     }
-    if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
+    if (data_.table()->read_bytes() >= read_bytes_end) return;
   }
-  return static_cast<size_t>(
-      absl::c_count_if(*steps, [](const auto& step) { return IsClientKey(step.first); }));
+}
+
+void Replica::UndoKey(UndoLog::Step step) {
+  const std::string& key = step.key;
+  const Version* const present = *data_.table()->Find(key);
+  const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
+  merger_.Restore(key, std::exchange(step.before, std::nullopt));
+  for (Version& received : step.received) {
+    const size_t first_key_change = key_changes()->Seal();
+    merger_.MergeAgain({key, std::move(received)},
+                       [this](const std::string& key, const Version& winner, const Version& loser) {
+                         OnLoss(key, winner, loser);
+                       });
+    MergeSiblings(first_key_change);
+  }
+  const Version* const restored = *data_.table()->Find(key);
+  if (undone) ledger_.AddUndone(key, restored, *undone);
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
@@ -740,7 +764,7 @@ void Replica::WriteRecords() {
   CorrectRecords();
   ProcessChangedRecords();
   if (!node_.IsDecided() || node_.state().removed || !node_.CanStore()) return;
-  ledger_.EnforceBounds(members_.IsFirstResponding(), write);
+  ledger_.EnforceBounds(members_.IsFirstResponding() || IsUndoing(), write);
   ProcessChangedRecords();
 }
 
@@ -806,11 +830,13 @@ absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
 
 // While deletions are rejected, the searches pause or can wait.
 uint64_t Replica::NextTimeoutMs() const {
+  if (IsUndoing()) return MayContinueUndo() ? 0 : UINT64_MAX;
   const uint64_t send_ms = sender_.NextTimeoutMs();
   return collector_.NextTimeoutMs() < send_ms && !DeletionRefusal() ? collector_.NextTimeoutMs() : send_ms;
 }
 
 bool Replica::IsFilling() const {
+  if (IsUndoing()) return true;
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
   if (data_.HasPartiallySynced() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
   return (data_.state().filling && member_count() > 1) ||

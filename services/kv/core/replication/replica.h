@@ -160,9 +160,12 @@ class Replica {
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that
   // another write of this node has changed since. The ledger keeps their values. Confirms all other writes,
-  // and returns the number of restored keys. No effect after DATA_LOSS. REQUIRES: the incarnation is decided.
-  // No peer should have these writes, or accept them later; otherwise a repair brings them back.
+  // and returns the number of keys. No effect after DATA_LOSS, or during an undo. REQUIRES: the incarnation
+  // is decided. No peer should have these writes, or accept them later; otherwise a repair brings them back.
   absl::StatusOr<size_t> Undo(uint64_t kept_counter);
+  // A large undo continues in the next groups, also after a restart. The node may have half of a transaction
+  // meanwhile. So it counts as filling, rejects all writes, and exchanges none with its peers.
+  bool IsUndoing() const { return data_.IsUndoing(); }
 
   // Adds trace events to the outputs. The node behaves the same and issues the same counters either way.
   void StartTrace() { node_.tracer()->Start(); }
@@ -212,7 +215,7 @@ class Replica {
   size_t member_count() const { return members_.count(); }  // Including this node.
   const std::vector<HeldReplies::HeldReply>& held_replies() const { return held_replies_.replies(); }
   // Whether the data is known to be incomplete: the node is new, has lost data or is receiving a full Sync,
-  // and some peer may still have more. A restart does not end this.
+  // and some peer may still have more; or it is undoing writes. A restart does not end this.
   bool IsFilling() const;
   // Whether a damaged member may rely on this node's data, provided that it is intact. Errors as for
   // CheckReady; FAILED_PRECONDITION (CLUSTER_MISMATCH, MEMBER_UNKNOWN).
@@ -263,6 +266,10 @@ class Replica {
   void ExpireDue();
   VersionVector Finished(const VersionVector& version_vector) const;
   void RaiseFloors();
+
+  bool MayContinueUndo() const { return node_.IsDecided() && node_.CanStore(); }
+  void ContinueUndo();
+  void UndoKey(UndoLog::Step step);
 
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message);

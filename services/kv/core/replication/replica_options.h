@@ -79,6 +79,7 @@ struct ReplicaOptions {
   uint64_t expiry_ms = 250;          // How often to search for expired values.
   size_t element_visits_max = 1000;  // Elements that a group without writes sweeps, or any group recounts.
   size_t expiries_max = 200;         // Values that a group without writes expires.
+  uint64_t undo_group_bytes = 4u << 20;  // A group undoes no further key once it has read this much.
   size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
   size_t requests_max = 200000;          // The number of stored request ids.
   size_t held_replies_max = 10000;       // Writes that wait for other members.

@@ -20,7 +20,7 @@ class UndoTest : public testing::ReplicaTest {
   using Values = std::map<std::string, std::string>;
   static constexpr testing::NodeIndex kA = 0, kB = 1;
 
-  UndoTest() {
+  explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicaTest(tuning) {
     SetFence(kA, 1);
     SetFence(kB, 1);
     cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
@@ -209,6 +209,66 @@ TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
   std::string keys;
   for (const auto& [counter, of_event] : events) absl::StrAppend(&keys, of_event, " ");
   EXPECT_EQ(keys, "a bc ended grpc d ");
+}
+
+// Each group undoes one key. A has deleted five keys and added one, and has begun to take that back.
+class LargeUndoTest : public UndoTest {
+ protected:
+  LargeUndoTest() : UndoTest({.undo_group_bytes = 1}) {
+    for (const auto& [key, text] : kept_) Put(kA, key, text);
+    Settle();
+    SetFence(kB, 2);
+    for (const auto& [key, text] : kept_) Write(kA, key, action::Delete());
+    Put(kA, "new", "lost");
+    cluster_.Run(kA, [&](Replica* replica) {
+      EXPECT_EQ(replica->Undo(cluster_.replica(kB).version_vector().At(replica->me())).value_or(0), 6u);
+      replica->SetFence(2);
+      replica->Confirm(UINT64_MAX);
+    });
+  }
+
+  void ExpectWholeUndo() {
+    Settle();
+    EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+    EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo", "undp")->Valid());
+    EXPECT_TRUE(cluster_.replica(kA).Converged());
+    for (const auto node : {kA, kB}) {
+      EXPECT_EQ(ValuesAt(node), kept_);
+      EXPECT_EQ(UndoneAt(node).size(), 6u);
+      EXPECT_EQ(UndoneAt(node)["new"], "lost");
+      EXPECT_EQ(cluster_.replica(node).peers()[0].link().repair().repaired_buckets(), 0);
+    }
+  }
+
+  const Values kept_ = {{"a", "1"}, {"b", "2"}, {"c", "3"}, {"d", "4"}, {"e", "5"}};
+};
+
+TEST_F(LargeUndoTest, TakesSeveralCommitsAndServesNoClientMeanwhile) {
+  EXPECT_EQ(ValuesAt(kA), (Values{{"a", "1"}, {"new", "lost"}}));
+  EXPECT_EQ(cluster_.replica(kA).readiness(), Readiness::kFilling);
+  Proposal proposal;
+  proposal.operations.emplace_back("e", testing::PutText("would be overwritten"));
+  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "FILLING");
+  ExpectWholeUndo();
+}
+
+// The node restarts without a fence, so only the undo keeps the writes from B.
+TEST_F(LargeUndoTest, ContinuesAfterEachCrash) {
+  int crashes = 0;
+  for (; cluster_.replica(kA).IsUndoing(); ++crashes) {
+    ASSERT_LT(crashes, 6);
+    cluster_.Crash(kA, testing::Notice::kAtOnce);
+    ASSERT_TRUE(cluster_.Start(kA).ok());
+    ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+    const Values before = ValuesAt(kA);
+    for (int group = 0; group < 100 && ValuesAt(kA) == before; ++group) {
+      cluster_.Advance(250);
+      cluster_.Run(kA, [](Replica*) {});
+    }
+  }
+  EXPECT_EQ(crashes, 5);
+  ExpectWholeUndo();
 }
 
 // B no longer gets the writes of A, whose store is then found damaged.

@@ -58,7 +58,7 @@ void Sender::LinkDown(PeerIndex index, std::string why) {
 
 void Sender::Continue(bool is_receiving) {
   for (Peer& peer : peers()) {
-    if (node_->IsDecided()) {
+    if (node_->IsDecided() && !data_->IsUndoing()) {
       ConsiderRelay(&peer, is_receiving);
       ContinueCatchUp(&peer);
       ConsiderRepair(&peer, is_receiving);

@@ -34,6 +34,7 @@ constexpr absl::string_view kMembersKey = "members";
 constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
 constexpr absl::string_view kEpochKey = "epoch";           // See failover.h.
 constexpr absl::string_view kUndoKeyPrefix = "undo/";      // See undo_log.h.
+constexpr absl::string_view kUndoingKey = "undoing";       // The progress of an undo.
 constexpr absl::string_view kDuplicateKey = "duplicate";  // Present while another process uses the node's id.
 
 struct KeyRange {

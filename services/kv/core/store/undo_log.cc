@@ -1,9 +1,12 @@
 #include "services/kv/core/store/undo_log.h"
 
+#include <algorithm>
 #include <utility>
 
-#include "absl/functional/function_ref.h"
+#include "services/common/check.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -60,7 +63,22 @@ absl::Status UndoLog::Load(const StoreReader& store) {
     if (!status.ok() || !number.Done()) return DamagedRecord("undo");
     EndStaged();
   }
-  return cursor->status();
+  return cursor->status().ok() ? LoadUndo(store) : cursor->status();
+}
+
+absl::Status UndoLog::LoadUndo(const StoreReader& store) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kUndoingKey);
+  if (!bytes.ok() || !*bytes) return bytes.status();
+  Decoder decoder(**bytes);
+  const uint64_t counter = decoder.Varint();
+  const uint64_t taken = decoder.Varint();
+  absl::StatusOr<std::deque<PlannedStep>> steps = Plan(store, counter, [](size_t) {});
+  if (!steps.ok()) return steps.status();
+  if (!decoder.Done() || taken >= steps->size()) return DamagedRecord("undo");
+  steps->erase(steps->begin(), steps->begin() + static_cast<ptrdiff_t>(taken));
+  undo_ = Undo{counter, *std::move(steps), taken};
+  stored_progress_ = **bytes;
+  return absl::OkStatus();
 }
 
 // The store reads a record as a whole, also when it looks for a neighbour.
@@ -102,11 +120,11 @@ void UndoLog::AddWrite(const std::string& key, uint64_t counter, absl::string_vi
 }
 
 void UndoLog::AddFinalWrite(const std::string& key) {
-  if (Contains(key)) AddEntry(kFinalWrite, key, 0, "");
+  if (Contains(key) && !IsUndoing()) AddEntry(kFinalWrite, key, 0, "");
 }
 
 void UndoLog::AddReceived(const std::string& key, const Version& version) {
-  if (Contains(key)) AddEntry(kReceived, key, 0, EncodeVersion(version));
+  if (Contains(key) && !IsUndoing()) AddEntry(kReceived, key, 0, EncodeVersion(version));
 }
 
 void UndoLog::Forget(const Records& records) {
@@ -120,6 +138,7 @@ void UndoLog::Forget(const Records& records) {
 }
 
 void UndoLog::Confirm(uint64_t counter) {
+  if (IsUndoing()) return;
   for (; !stored_.empty() && stored_.front().counter <= counter; stored_.pop_front()) {
     Forget(stored_.front());
     for (uint64_t i = 0; i < stored_.front().count; ++i) removed_.push_back(stored_.front().number + i);
@@ -131,40 +150,120 @@ void UndoLog::Confirm(uint64_t counter) {
   staged_bytes_.clear();
 }
 
-absl::StatusOr<std::map<std::string, UndoLog::Step>> UndoLog::Plan(const StoreReader& store,
-                                                                   const Dictionary& dictionary,
-                                                                   uint64_t counter) const {
-  std::map<std::string, Step> steps;
-  RecordDecoder decoder(&dictionary);
-  absl::Status status;
-  const auto checked = [&status](absl::StatusOr<Version> version) {
-    status.Update(version.status());
-    return std::move(version).value_or(Version());
-  };
-  const auto visit = [&](const UndoEntry& entry) {
-    const std::string key(entry.key);
-    if (entry.kind == kFinalWrite) {
-      steps.erase(key);
-    } else if (steps.contains(key)) {
-      if (entry.kind == kReceived) steps[key].received.push_back(checked(DecodeVersion(entry.version)));
-    } else if (entry.kind == kWrite && entry.counter > counter) {
-      Step& step = steps[key];
-      if (!entry.version.empty()) step.before = checked(decoder.Decode(entry.version));
-    }
-  };
-  for (const Records& records : stored_) {
-    for (uint64_t number = records.number; number < records.number + records.count; ++number) {
-      const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, UndoKey(number));
-      if (!bytes.ok()) return bytes.status();
-      status.Update(*bytes ? ForEachUndoEntry(**bytes, visit) : DamagedRecord("undo"));
-    }
+absl::StatusOr<absl::string_view> UndoLog::ReadRecord(const StoreReader& store, uint64_t number) {
+  if (number >= staged_.number) return staged_bytes_[number - staged_.number];
+  if (!read_record_ || read_record_->first != number) {
+    absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, UndoKey(number));
+    if (!bytes.ok()) return bytes.status();
+    if (!*bytes) return DamagedRecord("undo");
+    read_record_.emplace(number, **std::move(bytes));
   }
-  for (const std::string& bytes : staged_bytes_) status.Update(ForEachUndoEntry(bytes, visit));
-  if (!status.ok()) return status;
+  return read_record_->second;
+}
+
+absl::StatusOr<absl::string_view> UndoLog::Read(const StoreReader& store, const Extent& extent) {
+  const absl::StatusOr<absl::string_view> record = ReadRecord(store, extent.record);
+  if (!record.ok()) return record;
+  if (record->size() < extent.offset + extent.size) return DamagedRecord("undo");
+  return record->substr(extent.offset, extent.size);
+}
+
+// The steps keep the order of the log, so that the undo reads each record at most twice: for the headers and
+// strings, and for the elements.
+absl::StatusOr<std::deque<UndoLog::PlannedStep>> UndoLog::Plan(
+    const StoreReader& store, uint64_t counter, absl::FunctionRef<void(size_t bytes)> on_read) {
+  std::deque<PlannedStep> steps;
+  absl::flat_hash_map<absl::string_view, PlannedStep*> step_of;  // Only for lookups.
+  const auto add_record = [&](uint64_t number) -> absl::Status {
+    const absl::StatusOr<absl::string_view> record = ReadRecord(store, number);
+    if (!record.ok()) return record.status();
+    on_read(record->size());
+    return ForEachUndoEntry(*record, [&](const UndoEntry& entry) {
+      const size_t offset = entry.version.empty() ? 0 : entry.version.data() - record->data();
+      const Extent extent = {number, offset, entry.version.size()};
+      const auto it = step_of.find(entry.key);
+      if (it == step_of.end()) {
+        if (entry.kind != kWrite || entry.counter <= counter) return;
+        steps.push_back({std::string(entry.key), extent});
+        step_of.emplace(steps.back().key, &steps.back());
+      } else if (entry.kind == kReceived) {
+        it->second->received.push_back(extent);
+      } else if (entry.kind == kFinalWrite) {
+        step_of.extract(it).mapped()->key.clear();
+      }
+    });
+  };
+  const uint64_t first = stored_.empty() ? staged_.number : stored_.front().number;
+  for (uint64_t number = first; number < staged_.number + staged_bytes_.size(); ++number) {
+    if (absl::Status status = add_record(number); !status.ok()) return status;
+  }
+  std::erase_if(steps, [](const PlannedStep& step) { return step.key.empty(); });
+  std::stable_partition(steps.begin(), steps.end(),
+                        [](const PlannedStep& step) { return !IsElementKey(step.key); });
   return steps;
 }
 
+absl::StatusOr<size_t> UndoLog::BeginUndo(const StoreReader& store, uint64_t counter,
+                                          absl::FunctionRef<void(size_t bytes)> on_read) {
+  LAMPPOST_CHECK(!IsUndoing(), "an undo ends before the next one begins");
+  absl::StatusOr<std::deque<PlannedStep>> steps = Plan(store, counter, on_read);
+  if (!steps.ok()) return steps.status();
+  const auto keys = static_cast<size_t>(
+      std::ranges::count_if(*steps, [](const PlannedStep& step) { return IsClientKey(step.key); }));
+  if (steps->empty()) {
+    Confirm(UINT64_MAX);
+  } else {
+    undo_ = Undo{counter, *std::move(steps)};
+  }
+  return keys;
+}
+
+absl::StatusOr<UndoLog::Step> UndoLog::ReadStep(const StoreReader& store, const Dictionary& dictionary,
+                                                PlannedStep planned) {
+  Step step = {std::move(planned.key), std::nullopt, {}};
+  if (planned.before.size > 0) {
+    const absl::StatusOr<absl::string_view> bytes = Read(store, planned.before);
+    if (!bytes.ok()) return bytes.status();
+    absl::StatusOr<Version> before = RecordDecoder(&dictionary).Decode(*bytes);
+    if (!before.ok()) return before.status();
+    step.before = *std::move(before);
+  }
+  for (const Extent& extent : planned.received) {
+    const absl::StatusOr<absl::string_view> bytes = Read(store, extent);
+    if (!bytes.ok()) return bytes.status();
+    absl::StatusOr<Version> received = DecodeVersion(*bytes);
+    if (!received.ok()) return received.status();
+    step.received.push_back(*std::move(received));
+  }
+  return step;
+}
+
+absl::StatusOr<UndoLog::Step> UndoLog::TakeStep(const StoreReader& store, const Dictionary& dictionary) {
+  LAMPPOST_CHECK(IsUndoing(), "only an undo has steps");
+  absl::StatusOr<Step> step = ReadStep(store, dictionary, std::move(undo_->steps.front()));
+  undo_->steps.pop_front();
+  ++undo_->taken;
+  if (undo_->steps.empty()) {
+    undo_.reset();
+    Confirm(UINT64_MAX);
+  }
+  return step;
+}
+
+void UndoLog::WriteProgressTo(WriteBatch* batch) {
+  std::string progress;
+  if (IsUndoing()) {
+    PutVarint(undo_->counter, &progress);
+    PutVarint(undo_->taken, &progress);
+  }
+  if (std::exchange(stored_progress_, progress) == progress) return;
+  if (IsUndoing()) return batch->Put(Space::kMeta, std::string(kUndoingKey), std::move(progress));
+  batch->Remove(Space::kMeta, std::string(kUndoingKey));
+}
+
 void UndoLog::WriteTo(WriteBatch* batch) {
+  read_record_.reset();
+  WriteProgressTo(batch);
   for (const uint64_t number : removed_) batch->Remove(Space::kMeta, UndoKey(number));
   removed_.clear();
   if (staged_bytes_.empty()) return;

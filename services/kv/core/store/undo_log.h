@@ -2,7 +2,10 @@
 //
 // A former primary uses the log to take back writes that nobody has received. Each commit adds its
 // records, usually one, and removes the confirmed ones. The log is short, because clients wait for the
-// confirmations.
+// confirmations. But the replaced values of a few short deletions can exceed the memory.
+//
+// So an *undo* goes key by key, over any number of commits. Meanwhile the log stays as it is, and each commit
+// stores how many keys are done. After a crash, Load derives the same order of keys, and the undo continues.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
@@ -14,9 +17,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -34,6 +39,7 @@ class UndoLog {
 
   // How to take back the writes of one key.
   struct Step {
+    std::string key;
     std::optional<Version> before;  // Unset: the key had no version.
     std::vector<Version> received;  // From peers since then. They must be merged again.
   };
@@ -55,17 +61,25 @@ class UndoLog {
   uint64_t forgotten_counter() const { return forgotten_counter_; }
 
   // Call one of these before each change of a key. `before`: its record, or empty if it has none. The other
-  // two do nothing unless the log contains the key. REQUIRES: the counters of writes do not fall.
+  // two do nothing during an undo, or unless the log contains the key. REQUIRES: the counters of writes do
+  // not fall.
   void AddWrite(const std::string& key, uint64_t counter, absl::string_view before);
   // A write that is acknowledged at once. The earlier writes of the key can no longer be undone.
   void AddFinalWrite(const std::string& key);
   void AddReceived(const std::string& key, const Version& version);
 
-  // Forgets the writes up to this counter, or only the records that have no later one.
+  // Forgets the writes up to this counter, or only the records that have no later one. No effect during an
+  // undo.
   void Confirm(uint64_t counter);
-  // Returns the steps that take back all writes above the counter. DATA_LOSS: a record is damaged.
-  absl::StatusOr<std::map<std::string, Step>> Plan(const StoreReader& store, const Dictionary& dictionary,
-                                                   uint64_t counter) const;
+
+  // Begins to take back the writes above the counter, and returns the number of their clients' keys. The end
+  // of the undo confirms all other writes. No effect after DATA_LOSS. REQUIRES: !IsUndoing().
+  absl::StatusOr<size_t> BeginUndo(const StoreReader& store, uint64_t counter,
+                                   absl::FunctionRef<void(size_t bytes)> on_read);
+  bool IsUndoing() const { return undo_.has_value(); }
+  // Returns the next step, which the present commit must carry out. The steps of elements follow those of
+  // all headers. DATA_LOSS: this step is damaged, and is skipped. REQUIRES: IsUndoing().
+  absl::StatusOr<Step> TakeStep(const StoreReader& store, const Dictionary& dictionary);
 
   // Adds the changes since the last call.
   void WriteTo(WriteBatch* batch);
@@ -80,9 +94,35 @@ class UndoLog {
     uint64_t first_counter = UINT64_MAX;
   };
 
+  // Where the log has a version.
+  struct Extent {
+    uint64_t record = 0;
+    size_t offset = 0;
+    size_t size = 0;  // 0: there is no version.
+  };
+  // A Step without its versions.
+  struct PlannedStep {
+    std::string key;
+    Extent before;
+    std::vector<Extent> received = {};
+  };
+  struct Undo {
+    uint64_t counter = 0;
+    std::deque<PlannedStep> steps = {};  // The remaining ones; never empty.
+    uint64_t taken = 0;
+  };
+
+  absl::Status LoadUndo(const StoreReader& store);
+  absl::StatusOr<std::deque<PlannedStep>> Plan(const StoreReader& store, uint64_t counter,
+                                               absl::FunctionRef<void(size_t bytes)> on_read);
+  // Both results are valid until the next call of either function.
+  absl::StatusOr<absl::string_view> ReadRecord(const StoreReader& store, uint64_t number);
+  absl::StatusOr<absl::string_view> Read(const StoreReader& store, const Extent& extent);
+  absl::StatusOr<Step> ReadStep(const StoreReader& store, const Dictionary& dictionary, PlannedStep planned);
   void NoteWrite(absl::string_view key, uint64_t counter);
   void AddEntry(EntryKind kind, absl::string_view key, uint64_t counter, absl::string_view version);
   void EndStaged();
+  void WriteProgressTo(WriteBatch* batch);
   void Forget(const Records& records);
 
   std::deque<Records> stored_;
@@ -94,6 +134,9 @@ class UndoLog {
   uint64_t forgotten_counter_ = 0;
   // The number of each key's writes in the log. Only for lookups; the order is never used.
   absl::flat_hash_map<KeyHash, size_t> keys_;
+  std::optional<Undo> undo_;
+  std::string stored_progress_;                                  // The value of kUndoingKey. Empty: none.
+  std::optional<std::pair<uint64_t, std::string>> read_record_;  // The latest one, until the commit.
 };
 
 }  // namespace lamppost::kv

@@ -57,6 +57,7 @@ struct Tuning {
   size_t held_replies_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
+  uint64_t undo_group_bytes = ReplicaOptions().undo_group_bytes;
   uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 
