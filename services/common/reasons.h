@@ -90,6 +90,7 @@ inline constexpr char kLinkToSelf[] = "LINK_TO_SELF";
 inline constexpr char kListenFailed[] = "LISTEN_FAILED";
 inline constexpr char kManifestInvalid[] = "MANIFEST_INVALID";
 inline constexpr char kManifestUnreadable[] = "MANIFEST_UNREADABLE";
+inline constexpr char kMaxmemoryReached[] = "MAXMEMORY_REACHED";
 inline constexpr char kMemberExists[] = "MEMBER_EXISTS";
 inline constexpr char kMemberIsLive[] = "MEMBER_IS_LIVE";
 inline constexpr char kMemberIsSelf[] = "MEMBER_IS_SELF";

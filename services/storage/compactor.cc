@@ -93,10 +93,11 @@ bool HasRoom(rocksdb::DB* db, const std::string& directory, rocksdb::ReadTier ti
 
 }  // namespace
 
-Compactor::Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval)
+Compactor::Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval, Timing timing)
     : db_(db),
       directory_(std::move(directory)),
       interval_(interval),
+      timing_(timing),
       stored_bytes_(ReadEstimate(db)),
       garbage_bytes_(stored_bytes_),
       thread_([this] { Run(); }) {}
@@ -135,10 +136,12 @@ void Compactor::NoteCommit(uint64_t bytes) {
   changed_bytes_ += bytes + uncommitted_bytes_;
   garbage_bytes_ += std::exchange(uncommitted_bytes_, 0);
   new_bytes_ += std::exchange(uncommitted_new_bytes_, 0);
-  if (!is_full_) return;
+  unslowed_bytes_ -= std::min(unslowed_bytes_, bytes);
+  if (!is_full_ && (!is_cramped_ || unslowed_bytes_ > 0)) return;
   absl::MutexLock lock(&mutex_);
-  is_urgent_ = changed_bytes_ >= kGarbageBytesMin;
-  const auto is_idle = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !is_reclaiming_; };
+  is_urgent_ = is_full_ && changed_bytes_ >= kGarbageBytesMin;
+  const auto is_idle = [this]()
+                           ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !is_reclaiming_ && !is_cramped_; };
   // Lets about 1 MB per second pass.
   mutex_.AwaitWithTimeout(absl::Condition(&is_idle),
                           std::min(absl::Microseconds(bytes), absl::Milliseconds(500)));
@@ -155,12 +158,43 @@ uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
   const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
   is_losing_room_ = std::exchange(free_bytes_, free_bytes) > free_bytes + kCommitRoomBytes && !is_busy;
   is_full_ = usable_bytes < reserve_bytes;
+  if (timing_ == Timing::kEarly) {
+    MeasureCapacity(free_bytes, reserve_bytes);
+    if (!is_full_) ConsiderEarlyCompaction(least_bytes - std::min(least_bytes, reserve_bytes));
+  }
   return usable_bytes;
+}
+
+// The files that a compaction is writing or has just replaced count neither as free nor as part of the store.
+// So a single measurement can be far too low.
+void Compactor::MeasureCapacity(uint64_t free_bytes, uint64_t reserve_bytes) {
+  using Properties = rocksdb::DB::Properties;
+  constexpr std::chrono::seconds kPeriod(5);
+  if (const auto now = std::chrono::steady_clock::now(); now >= period_end_) {
+    period_end_ = now + kPeriod;
+    capacities_ = {0, capacities_[0]};
+  }
+  uint64_t bytes = free_bytes + PropertyOf(db_, Properties::kLiveSstFilesSize) +
+                   PropertyOf(db_, Properties::kCurSizeAllMemTables);
+  bytes -= std::min(bytes, reserve_bytes);
+  capacities_[0] = std::max(capacities_[0], bytes - std::min(bytes / 2, kRoomBytesMax));
+}
+
+// With more room, RocksDB's own compactions come in time. A committed byte takes room twice: in the store,
+// and for its compaction. So the commits may take half of the room before they slow down.
+void Compactor::ConsiderEarlyCompaction(uint64_t room_bytes) {
+  if (is_cramped_ || room_bytes >= kRoomBytesMax || changed_bytes_ < std::max(kGarbageBytesMin, room_bytes))
+    return;
+  unslowed_bytes_ = room_bytes / 4;
+  absl::MutexLock lock(&mutex_);
+  is_cramped_ = true;
 }
 
 bool Compactor::Sleep(absl::Duration duration) {
   absl::MutexLock lock(&mutex_);
-  const auto is_called = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return stopped_ || is_urgent_; };
+  const auto is_called = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+    return stopped_ || is_urgent_ || is_cramped_;
+  };
   mutex_.AwaitWithTimeout(absl::Condition(&is_called), duration);
   is_urgent_ = false;
   return !stopped_;
@@ -192,7 +226,7 @@ void Compactor::CompactAll() {
 
 // Does not rely on the estimate of the garbage, which omits small values.
 void Compactor::Reclaim() {
-  if (is_losing_room_ || changed_bytes_.exchange(0) == 0) return;
+  if ((is_losing_room_ && !is_cramped_) || changed_bytes_.exchange(0) == 0) return;
   const auto set_reclaiming = [this](bool is_reclaiming) {
     absl::MutexLock lock(&mutex_);
     is_reclaiming_ = is_reclaiming;
@@ -222,7 +256,13 @@ void Compactor::Run() {
     if (growth_bytes == 0) garbage_bytes_ += postponed_bytes_.exchange(0);
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
-    if (is_full_) {
+    if (is_cramped_) {
+      Reclaim();
+      garbage_bytes_ -= bytes;
+      previous_bytes = flushed_bytes = postponed_bytes_ = 0;
+      absl::MutexLock lock(&mutex_);
+      is_cramped_ = false;
+    } else if (is_full_) {
       Reclaim();
     } else if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
       CompactAll();

@@ -5,7 +5,10 @@
 #ifndef LAMPPOST_SERVICES_STORAGE_COMPACTOR_H_
 #define LAMPPOST_SERVICES_STORAGE_COMPACTOR_H_
 
+#include <algorithm>
+#include <array>
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <random>
@@ -35,13 +38,19 @@ namespace lamppost::kv {
 // Ignores less than 4 MiB, and works at most a tenth of the time. On a full disk, however, it compacts after
 // any write, and without a pause after many. It begins only once the free space has stopped falling: another
 // program could take the room, and a flush that fails stops all writes. Has a thread of its own.
+//
+// A cache replaces its data all the time, and on a small disk, RocksDB would compact it too late. So with
+// Timing::kEarly, the compactor also runs once the changed bytes exceed the room that is left. It then slows
+// the commits down, so that the disk does not become full.
 class Compactor {
  public:
   // A compaction needs room for a copy of the store, or of a part of this size.
   static constexpr uint64_t kRoomBytesMax = 500'000'000;
 
+  enum class Timing { kLate, kEarly };
+
   // The database must outlive the compactor. interval: between two checks of the garbage.
-  Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval);
+  Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval, Timing timing);
   // Aborts a compaction in progress.
   ~Compactor();
   Compactor(const Compactor&) = delete;
@@ -59,11 +68,16 @@ class Compactor {
   // than reserve_bytes. The result is then lower by a 16th of the reserve, so that the state does not flap.
   // Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
+  // The size of the store at which the disk counts as full, as of the latest CheckSpace. Follows other files
+  // on the disk within ten seconds. Committing thread only. REQUIRES: Timing::kEarly.
+  uint64_t capacity_bytes() const { return std::max(capacities_[0], capacities_[1]); }
 
  private:
   void Run();
   void CompactAll();
   void Reclaim();
+  void MeasureCapacity(uint64_t free_bytes, uint64_t reserve_bytes);
+  void ConsiderEarlyCompaction(uint64_t room_bytes);
   // Returns false once the compactor is being destroyed. Ends early if a full disk is worth compacting.
   bool Sleep(absl::Duration duration);
   bool ShouldCompact(uint64_t garbage_bytes) const;
@@ -71,6 +85,7 @@ class Compactor {
   rocksdb::DB* const db_;
   const std::string directory_;
   const absl::Duration interval_;
+  const Timing timing_;
   std::minstd_rand random_;             // Committing thread only.
   uint64_t uncommitted_bytes_ = 0;      // Committing thread only.
   uint64_t uncommitted_new_bytes_ = 0;  // Committing thread only.
@@ -84,7 +99,12 @@ class Compactor {
   std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.
+  // The highest results of the present period and of the previous one. Committing thread only.
+  std::array<uint64_t, 2> capacities_ = {};
+  std::chrono::steady_clock::time_point period_end_;
+  uint64_t unslowed_bytes_ = 0;  // That may still be committed while is_cramped_. Committing thread only.
   absl::Mutex mutex_;
+  std::atomic<bool> is_cramped_{false};  // An early compaction is due or running. Changes under the mutex.
   bool is_urgent_ ABSL_GUARDED_BY(mutex_) = false;  // The disk is full, and much has changed.
   bool is_reclaiming_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;

@@ -409,8 +409,9 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   if (!status.ok()) return FromRocksDb(status, storage->directory_);
   rocksdb::DB* const db = storage->db_.get();
   storage->log_end_ = std::make_unique<LogEnd>(storage->directory_, options.acknowledgement);
-  storage->compactor_ = std::make_unique<Compactor>(db, storage->directory_,
-                                                    absl::Milliseconds(options.garbage_check_interval_ms));
+  storage->compactor_ = std::make_unique<Compactor>(
+      db, storage->directory_, absl::Milliseconds(options.garbage_check_interval_ms),
+      options.compacts_early ? Compactor::Timing::kEarly : Compactor::Timing::kLate);
   std::string id;
   if (!options.mark_directory.empty() && db->GetDbIdentity(id).ok()) {
     storage->mark_ = CommitMark::Open(options.mark_directory, id, db->GetLatestSequenceNumber());
@@ -664,6 +665,10 @@ absl::Status RocksDbStorage::CheckTables(Pace* pace) const {
 uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
   reserve_bytes_ = reserve_bytes;
   return compactor_->CheckSpace(free_bytes, reserve_bytes);
+}
+
+uint64_t RocksDbStorage::CapacityBytes() const {
+  return compactor_->capacity_bytes();
 }
 
 void RocksDbStorage::StopCompactions() {

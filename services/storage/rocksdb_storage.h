@@ -101,6 +101,7 @@ struct RocksDbOptions {
   uint64_t memtable_bytes = uint64_t{64} << 20;
   int open_files_max = 256;
   uint64_t garbage_check_interval_ms = 3000;  // See Compactor.
+  bool compacts_early = false;                // See Compactor::Timing.
   // A tmpfs for the number of the latest commit (CommitMark). Empty: no mark.
   std::string mark_directory = {};
   // kInterval: the owner acknowledges commits before their fsync, so a log without them counts as damaged.
@@ -172,6 +173,8 @@ class RocksDbStorage : public Storage {
 
   // As Compactor::CheckSpace. Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
+  // As Compactor::capacity_bytes. REQUIRES: compacts_early.
+  uint64_t CapacityBytes() const;
 
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;

@@ -25,10 +25,12 @@ void Clients::BeBusy(uint64_t duration_ms) {
 }
 
 void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
+  const uint64_t read_percent = run_->setup.eviction.live_bytes_max == kReachableBytesMax ? 50 : 0;
   std::vector<const Client*> probes;
   for (NodeIndex home = 0; home < run_->setup.nodes; ++home) {
     if (node != kNoNode && home != node) continue;
-    probes.push_back(&clients_.emplace_back(Client{.home = home, .is_probe = true}));
+    probes.push_back(
+        &clients_.emplace_back(Client{.home = home, .read_percent = read_percent, .is_probe = true}));
     Plan(&clients_.back(), 1000 * run_->random.Between(0, limit_ms / 2));
   }
   limit_ms += slow_ms;
@@ -113,7 +115,7 @@ CallPtr Clients::DrawCall(const Client& client) {
                                    : draw(absl::StrCat(call->id), &run_->random));
   }
   if (const std::string key = call->commands.back().key;
-      !reads && key.front() != 'a' && run_->random.Percent(10)) {
+      !reads && key.front() != '@' && run_->random.Percent(10)) {
     call->commands.push_back({.kind = Command::Kind::kExpire,
                               .key = key,
                               .ttl_ms = run_->random.Pick<uint64_t>({1500, 4000, 3'600'000})});

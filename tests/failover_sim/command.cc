@@ -149,7 +149,7 @@ bool Call::IsReadOnly() const {
 Command DrawCommand(const std::string& value, sim::Random* random) {
   Command command = {.key = random->Pick(kRedisKeys), .value = value};
   if (random->Percent(25)) command.key = random->Pick({"s0", "s1", "s2", "n0", "n1"});
-  if (command.key.front() == 'a') return DrawTransfer(value, random);
+  if (command.key.front() == '@') return DrawTransfer(value, random);
   if (command.key.front() == 's') {
     command.kind = random->Pick({Kind::kSet, Kind::kSet, Kind::kSetNx, Kind::kRenew, Kind::kDel});
   } else if (command.key.front() == 'n') {

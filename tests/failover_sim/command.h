@@ -17,11 +17,13 @@
 
 namespace lamppost::kv::failover_sim {
 
-// The first letter is the type: string, number, hash, set (members), sorted set, list, stream or account.
-inline constexpr const char* kRedisKeys[] = {"s0", "s1", "s2", "n0", "n1", "h0", "h1", "m0", "m1", "z0",
-                                             "z1", "l0", "l1", "x0", "x1", "a0", "a1", "a2", "a3"};
+// The first letter is the type: string, number, hash, set (members), sorted set, list or stream. The accounts
+// are named like the records of the Redis port, so no eviction may take them.
+inline constexpr const char* kRedisKeys[] = {"s0", "s1",      "s2",      "n0",      "n1",     "h0", "h1",
+                                             "m0", "m1",      "z0",      "z1",      "l0",     "l1", "x0",
+                                             "x1", "@db0/a0", "@db0/a1", "@db0/a2", "@db0/a3"};
 // Only transfers change them, so their sum stays 0.
-inline constexpr const char* kAccounts[] = {"a0", "a1", "a2", "a3"};
+inline constexpr const char* kAccounts[] = {"@db0/a0", "@db0/a1", "@db0/a2", "@db0/a3"};
 // The elements that one command can add: more than a small chunk of a Sync, or one step of a sweep, takes.
 inline constexpr size_t kLargeSize = 60;
 

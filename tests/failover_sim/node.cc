@@ -90,12 +90,14 @@ void Node::Start(RedisMode mode) {
   options.live_gather_bytes = std::min(options.live_gather_bytes, setup.window_bytes);
   options.tombstone_retention_ms = setup.tombstone_retention_ms;
   options.absence_ms = 200;
+  options.eviction = setup.eviction;
   options.undo_group_bytes = setup.undo_group_bytes;
   ++process_;
   const auto failover = mode == RedisMode::kPrimary ? std::make_optional(failover_options_) : std::nullopt;
   node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
   replica_ = node_->replica();
   failover_ = node_->failover();
+  replica_->SetCapacityBytes(setup.capacity_bytes);
   route_ = std::make_unique<PublishedRoute>();
   node_->Start({.now_us = [this] { return 1000 * MonotonicMs(); },
                 .has_unconfirmed = [this] { return route_->HasUnconfirmed(); }});
@@ -106,6 +108,7 @@ void Node::Start(RedisMode mode) {
         if (held == version.timestamp && version.arrival.way == Arrival::Way::kWritten)
           run_->Count("event a write shares a header");
         if (!held || !version.replaces_expired || version.arrival.way != Arrival::Way::kWritten) return;
+        if (IsEviction(version)) return;  // It counts as a deletion.
         CheckSweep(key, *held);
         if (replica_->ExpiresEarly() && IsClientKey(key)) NoteEarlyExpiry(key, version);
       });
@@ -285,7 +288,11 @@ std::string Node::Read(const CallPtr& call) {
   Transaction transaction(disk_.get(), nullptr, std::min(UnixUs() / 1000, published_.unix_ms_max));
   cluster_->history.Add({call, Tenure(published_.route.version), transaction.now_unix_ms()}, *run_);
   transaction.RecordKeysIn(&call->keys);
-  return Execute(*call, &transaction);
+  std::string reply = Execute(*call, &transaction);
+  if (RecentReads* const reads = replica_->evictor().recent_reads()) {
+    for (const KeyHash key : call->keys.hashes()) reads->Note(key, transaction.now_unix_ms());
+  }
+  return reply;
 }
 
 // Such a removal shows at a later primary whose wall clock is behind. So it is a part of the history.
@@ -437,6 +444,7 @@ void Node::WriteGroup() {
     before = RedisVersions();
     LAMPPOST_CHECK(undo_log.Load(*disk_).ok(), "the disk is not damaged");
   }
+  for (const auto& [write, keys] : cluster_->recorder.Evictions(index_)) RecordEviction(write, keys);
   RecordGroup();
   for (const WriteBatch::Operation& operation : output_->batch.operations()) {
     if (operation.space != Space::kData || operation.value || has_undone_) continue;
@@ -456,6 +464,23 @@ void Node::WriteGroup() {
     run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
     cluster_->history.Add(it->second, *run_);
   }
+}
+
+// An eviction comes first in its group, so the disk still has the keys.
+void Node::RecordEviction(const Timestamp& write, const std::vector<std::string>& keys) {
+  const CallPtr call = std::make_shared<Call>();
+  for (const std::string& key : keys) {
+    run_->Count("check evicts");
+    const Version evicted = VersionReader(disk_.get()).Get(key).value().value_or(Version());
+    if (run_->setup.eviction.policy != EvictionPolicy::kAllKeysLru && evicted.expires_unix_ms == 0)
+      run_->Fail("evicts", absl::StrCat(NodeId(index_), " evicts ", key, ", which has no expiry"));
+    call->commands.push_back({.kind = Command::Kind::kBlindDel, .key = key});
+    cluster_->evicted_keys.insert(key);
+  }
+  if (failover_ != nullptr && published_.route.kind != Route::Kind::kExecute)
+    run_->Fail("evicts", absl::StrCat(NodeId(index_), " evicts, although it runs no commands"));
+  run_->Log(NodeId(index_), " evicts with ", ToText(*call), " as ", ToString(write));
+  cluster_->history.Add({call, Tenure(published_.route.version), group_unix_ms_, write}, *run_);
 }
 
 void Node::RecordGroup() {
@@ -721,6 +746,7 @@ void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t firs
     run_->Count("check undo");
     const uint64_t kept = restored == after.end() ? 0 : restored->second.timestamp.counter;
     cluster_->oracle.NoteUndo(key, NodeId(index_), std::max(first_logged, kept + 1));
+    if (IsEviction(version)) run_->Count("event undo of an eviction");
     const bool has_deleted_many = restored != after.end() && restored->second.IsHeader() &&
                                   AmendmentsOf(restored->second).size >= kLargeSize && version.IsTombstone();
     if (has_deleted_many) {

@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -46,6 +47,7 @@ struct Cluster {
   oracle::Oracle oracle;
   oracle::Recorder recorder;
   bool has_lost_disk = false;
+  std::set<std::string> evicted_keys;
   VersionVector shown;        // The writes on which replies may have depended.
   uint64_t shown_claims = 0;  // The same for ElectionState::claims.
   std::vector<std::unique_ptr<Node>> nodes;
@@ -176,6 +178,7 @@ class Node {
   void CommitGroup();
   void WriteGroup();
   void EndCommit();
+  void RecordEviction(const Timestamp& write, const std::vector<std::string>& keys);
   void RecordGroup();
   void Answer(const Reply& reply);
   void AwaitEndOfGroup();

@@ -83,7 +83,8 @@ void CheckData(Node* primary, const Clients& clients, Cluster* cluster) {
   const std::map<std::string, Version> values = ValuesOf(*primary);
   for (const std::string& key : clients.grpc_keys()) {
     cluster->run.Count("check grpc");
-    if (!values.contains(key)) cluster->run.Fail("grpc", absl::StrCat("the key ", key, " is lost"));
+    if (!values.contains(key) && !cluster->evicted_keys.contains(key))
+      cluster->run.Fail("grpc", absl::StrCat("the key ", key, " is lost"));
   }
 }
 

@@ -9,11 +9,20 @@ namespace {
 
 constexpr uint64_t kRunEventsMax = 3'000'000;
 
+void DrawEviction(sim::Random random, Setup* setup) {
+  using enum EvictionPolicy;
+  setup->eviction = {.policy = random.Pick({kAllKeysLru, kAllKeysLru, kVolatileLru, kVolatileTtl}),
+                     .live_bytes_max = random.Pick<uint64_t>({kReachableBytesMax, 1 << 30, 1 << 30}),
+                     .visits_max = random.Pick<size_t>({10, 8192})};
+  setup->capacity_bytes = random.Pick<uint64_t>({4000, 15'000, 40'000});
+}
+
 Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   Setup setup;
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
   setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
+  if (seed % 5 == 2) DrawEviction(sim::Random(seed + 2), &setup);
   if (seed % 3 == 2) setup.undo_group_bytes = sim::Random(seed + 1).Pick<uint64_t>({1, 3000});
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,

@@ -10,6 +10,7 @@
 // | complete     | when all nodes are in sync, also after a cut, the primary has all acknowledged writes    |
 // | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
 // | sweep        | no write expires or is collected while it may be undone                                  |
+// | evicts       | only a primary that runs commands evicts, and only keys that the policy allows           |
 // | grpc         | no acknowledged write of a gRPC client is lost                                           |
 // | oracle       | no acknowledged value, element or increment vanishes; see tests/oracle/oracle.h          |
 // | repair       | the nodes never need a repair                                                            |
@@ -23,7 +24,7 @@
 // | old disk      | B gets an old copy of its disk while the record names it, and A dies before it notices |
 // | other witness | B restarts without its witness, and then A and B are cut                               |
 //
-// `oracle` applies to the whole of every run.
+// `oracle` applies to the whole of every run. For all checks, an eviction is a DEL without a reply.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
@@ -37,6 +38,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/core/replication/eviction_options.h"
 #include "services/storage/storage.h"
 #include "tests/sim/random.h"
 #include "tests/sim/scheduler.h"
@@ -63,6 +65,10 @@ enum class Weather {
 
 // The backlog is a multiple of the window.
 inline constexpr uint64_t kSmallWindowBytes = 2000;
+
+// The keys that cannot be evicted may reach this limit of the live data. A node then serves only reads and
+// deletions.
+inline constexpr uint64_t kReachableBytesMax = 30'000;
 
 // The same seed gives unrelated runs in the two families.
 enum class Family { kWithoutWitness, kWithWitness };
@@ -95,6 +101,8 @@ struct Setup {
   uint64_t tombstone_retention_ms = 0;
   bool has_short_disks = false;  // A node with a claim gives up its absent peer.
   uint64_t undo_group_bytes = 4u << 20;
+  EvictionOptions eviction;
+  uint64_t capacity_bytes = UINT64_MAX;  // See Replica::SetCapacityBytes.
 
   uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
   bool HasCuts() const { return weather == Weather::kCuts || weather == Weather::kChaos; }

@@ -22,6 +22,7 @@ grep -q 'both nodes give each other up' <<<"$counts"
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
 counts=$("$1" --witness --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'check undo' <<<"$counts"
+grep -q 'undo of an eviction' <<<"$counts"
 grep -q 'a node is forced' <<<"$counts"
 grep -q 'a node gives up its peer' <<<"$counts"
 grep -q 'a value expires without the peer' <<<"$counts"

@@ -110,6 +110,7 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
   const std::string key(kv::OwnerOf(stored_key));
   const bool is_system = kv::IsSystemKey(key);
   if (!is_system) node.merged_keys.insert(key);
+  if (version.arrival.way != kv::Arrival::Way::kWritten) node.received_keys.insert(key);
   Versions& versions = node.keys[key];
   if (held && !is_system && stored_key == key && versions.contains(key)) {
     const kv::Version& present = versions[key]->version;
@@ -136,6 +137,8 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
         event->second.received = received;
       }
       event->second.written[stored_key] = stored;
+      // The merge of a received eviction must not excuse the loss of this node's writes.
+      event->second.is_eviction = kv::IsEviction(version) && !node.received_keys.contains(key);
       TraceIncrement(stored_key, before, version);
     }
   }
@@ -282,9 +285,21 @@ std::vector<kv::Operation> Recorder::OperationsOfResolution(size_t node, const T
   return operations;
 }
 
+std::map<Timestamp, std::vector<std::string>> Recorder::Evictions(size_t node) const {
+  std::map<Timestamp, std::vector<std::string>> evictions;
+  for (const auto& [name, event] : nodes_[node].events) {
+    if (event.is_eviction) evictions[name.first].push_back(name.second);
+  }
+  return evictions;
+}
+
 void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_ms,
                        const kv::VersionVector& received) {
   Node& node = nodes_[index];
+  for (const auto& [timestamp, keys] : Evictions(index)) {
+    for (const std::string& key : keys)
+      AddRequest(index, {timestamp, {{key, kv::action::Delete()}}, unix_ms});
+  }
   oracle_->NoteClock(unix_ms);
   lowest_unix_ms_ = std::min(lowest_unix_ms_, unix_ms);
   for (const kv::WriteBatch::Operation& operation : batch.operations()) {
@@ -301,6 +316,7 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
   }
   node.events.clear();
   node.merged_keys.clear();
+  node.received_keys.clear();
 }
 
 Verdict Recorder::Judge(const kv::StoreReader& store, const std::string& without) const {

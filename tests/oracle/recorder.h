@@ -49,7 +49,9 @@ class Recorder {
   std::vector<WriteId> AddRequest(size_t node, const Request& request);
   // Returns the operations that the present group has derived from the ledger for a resolution.
   std::vector<kv::Operation> OperationsOfResolution(size_t node, const Timestamp& timestamp) const;
-  // Call it after the requests of a group, with the group's batch and time.
+  // Returns the keys that the present group has evicted, by their events.
+  std::map<Timestamp, std::vector<std::string>> Evictions(size_t node) const;
+  // Call it after the requests of a group, with the group's batch and time. An eviction counts as a deletion.
   void OnGroup(size_t node, const kv::WriteBatch& batch, uint64_t unix_ms, const kv::VersionVector& received);
 
   // Judges by the store of any node. REQUIRES: the nodes have converged, and their sweeps are done.
@@ -64,12 +66,14 @@ class Recorder {
     Snapshot before;
     kv::VersionVector received;
     Versions written;
+    bool is_eviction = false;
   };
   struct Node {
     absl::flat_hash_map<std::string, Versions> keys;  // By the client's key or the system key.
     // The rest describes the present group.
     std::map<std::pair<Timestamp, std::string>, Event> events;
     std::set<std::string> merged_keys;
+    std::set<std::string> received_keys;
     std::vector<kv::KeyedVersion> rivals;  // With an expiry. Each has met a concurrent version of its key.
     int64_t unwritten_entries = 0;         // The ledger counts them as dropped, but has deleted no record.
   };

@@ -97,7 +97,11 @@ class FindingsTest(MovingTest):
         self.source.call("CONFIG", "SET", "maxmemory", "1gb")
         found = self.findings("import", self.redis, "--dry-run")
         self.assertIn("2 calls", found["command DUMP"])
-        self.assertIn("maxmemory-policy allkeys-lru", found)
+        self.assertIn("--redis-maxmemory 1GiB --redis-maxmemory-policy allkeys-lru",
+                      found["maxmemory-policy allkeys-lru"])
+        self.source.call("CONFIG", "SET", "maxmemory-policy", "volatile-lfu")
+        self.assertRegex(self.findings("import", self.redis, "--dry-run")["maxmemory-policy volatile-lfu"],
+                         "lacks this policy.* --redis-maxmemory-policy volatile-lru")
 
     def test_dry_run_names_large_strings_once_redis_has_counted_a_command_that_rewrites_them(self):
         self.source.pipeline(("SET", "filter", b"\xff" * MIB), ("SET", "page", "x" * 102_400),

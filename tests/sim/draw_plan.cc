@@ -342,6 +342,10 @@ Plan DrawPlan(uint64_t seed) {
     const uint64_t all = (uint64_t{1} << plan.machines()) - 1;
     plan.short_disks = disks.Percent(50) ? all : disks.Between(1, all);
   }
+  if (Random eviction = random.Fork('v'); eviction.Percent(20)) {
+    plan.eviction_policy = eviction.Pick({1, 2, 2, 3});
+    plan.live_bytes_max = eviction.Pick({300, 1000, 3000});
+  }
   AddKeysOfOldDisks(&plan);
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

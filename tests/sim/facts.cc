@@ -622,6 +622,7 @@ Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   write->timestamp = timestamp;
   write->number = next_number_++;
   write->coordinator = node;
+  write->at_us = now_us();
   write->unix_ms = this->node(node).group_unix_ms();
   write->highest_unix_ms = this->node(node).HighestWallMs();
   write->given_up = views_[node].given_up;
@@ -764,6 +765,7 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
     view.merged[merge.key] = view.elements[merge.key] = change.state;
     elements_[std::string(kv::OwnerOf(merge.key))].insert(merge.key);
   } else if (!kv::IsSystemKey(merge.key)) {
+    write->is_eviction = kv::IsEviction(*merge.written) && !view.rivals.contains(merge.key);
     change.state = std::make_shared<KeyState>(KeyState{HeaderAfter(merge, group, *write, &change), {}});
     view.merged[merge.key] = change.state;
   } else if (operation) {

@@ -79,7 +79,9 @@ struct Write {
   std::set<NodeIndex> given_up;           // The members for which the coordinator did not wait.
   uint64_t number = 0;                    // The position in the order of all writes.
   bool may_renew = false;                 // See model::Command.
-  bool internal = false;                  // Made by the node itself: an expiry, a merge or a record.
+  bool internal = false;  // Made by the node itself: an expiry, an eviction, a merge or a record.
+  bool is_eviction = false;
+  uint64_t at_us = 0;  // In the time of the run.
 
   const Change* Find(const std::string& key) const {
     for (const Change& change : changes) {

@@ -42,6 +42,8 @@ constexpr NumberSetting kNumbers[] = {
     {"index_page_bytes", &Plan::index_page_bytes},
     {"share_ms", &Plan::share_ms},
     {"commit_marks", &Plan::commit_marks},
+    {"eviction_policy", &Plan::eviction_policy},
+    {"live_bytes_max", &Plan::live_bytes_max},
     {"hybrid_nodes", &Plan::hybrid_nodes},
     {"short_disks", &Plan::short_disks},
     {"wall_skew_ms", &Plan::wall_skew_ms},

@@ -44,6 +44,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   // The runs must also collect tombstones, and need the kinds of recovery that this makes necessary.
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
+                                       {"evictions", 1000},
                                        {"events of several frames", 1000},
                                        {"writes that share an event", 300},
                                        {"writes that share a header", 200},

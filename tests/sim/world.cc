@@ -441,6 +441,20 @@ history::History World::TakeHistory() {
     return facts_.IsRotten(key) || facts_.IsRevived(key);
   };
   history_.disk_losses = facts_.losses();
+  // For the clients, an eviction is the deletion of another client, which has got no reply.
+  for (const auto& [key, writes] : facts_.changes()) {
+    for (const Write* write : writes) {
+      if (!write->is_eviction) continue;
+      ++tally_.other["evictions"];
+      history::Operation& deletion = history_.operations.emplace_back();
+      deletion.kind = history::Kind::kWrite;
+      deletion.client = plan_.clients;
+      deletion.node = NodeId(write->coordinator);
+      deletion.start_us = write->at_us;
+      deletion.end_us = scheduler_.now_us();
+      deletion.items.emplace_back().key = key;
+    }
+  }
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {
     history::Contents& contents = history_.final_contents[NodeId(i)];
     for (auto& [key, version] : kv::testing::Dump(*nodes_[i]->disk(), kv::testing::Tombstones::kLeftOut)) {

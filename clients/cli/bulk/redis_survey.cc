@@ -19,6 +19,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/arguments/completion.h"
+#include "services/common/byte_size.h"
 
 namespace lamppost::cli {
 namespace {
@@ -169,16 +170,26 @@ absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyRepo
   return absl::OkStatus();
 }
 
+namespace {
+
+void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
+  const bool is_known = policy == "noeviction" || policy == "volatile-ttl" || absl::EndsWith(policy, "-lru");
+  const std::string closest = absl::StartsWith(policy, "volatile") ? "volatile-lru" : "allkeys-lru";
+  report->Differs(absl::StrCat("maxmemory-policy ", policy),
+                  absl::StrCat(is_known ? "" : "a node lacks this policy; for the closest one, ",
+                               "start the nodes with --redis-maxmemory ", ExactByteSize(bytes_max),
+                               " --redis-maxmemory-policy ", is_known ? policy : closest));
+}
+
+}  // namespace
+
 void SurveyUse(const RedisInfo& info, CopyReport* report) {
   ReportCommands(info, report);
   const std::string policy = info.Text("maxmemory_policy");
   if (policy.empty()) {
     report->NotChecked("eviction, cached scripts", "Redis does not show INFO memory");
-  } else if (policy != "noeviction" && (info.Number("maxmemory") != 0 || info.Number("evicted_keys") != 0)) {
-    report->Differs(
-        absl::StrCat("maxmemory-policy ", policy),
-        absl::StrCat("a node evicts nothing, so give the keys an expiry; keys that Redis has evicted: ",
-                     info.Number("evicted_keys")));
+  } else if (info.Number("maxmemory") != 0 || (policy != "noeviction" && info.Number("evicted_keys") != 0)) {
+    ReportEviction(policy, info.Number("maxmemory"), report);
   }
   if (info.Number("number_of_cached_scripts") != 0 && CommandCalls(info).contains("evalsha"))
     report->Differs("cached scripts", "are not copied: clients must load them again after NOSCRIPT");

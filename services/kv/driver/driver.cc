@@ -152,6 +152,14 @@ Durability Driver::durability() const {
   return replica_->options().durability;
 }
 
+EvictionPolicy Driver::eviction_policy() const {
+  return replica_->options().eviction.policy;
+}
+
+RecentReads* Driver::recent_reads() const {
+  return replica_->evictor().recent_reads();
+}
+
 void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
   if (absl::Status refusal = Offer(&proposal, bytes, waiter); !refusal.ok()) waiter->Done(refusal);
 }
@@ -496,6 +504,9 @@ absl::Status Driver::Commit(const Output& output) {
   });
   if (!status.ok()) return status;
   read_clock_.EndGroup();
+  meter_.live_bytes.store(replica_->data_state().live_bytes, std::memory_order_relaxed);
+  meter_.live_bytes_max.store(replica_->evictor().Limit().value_or(0), std::memory_order_relaxed);
+  meter_.evicted_keys.store(replica_->evictor().evicted_keys(), std::memory_order_relaxed);
   if (!output.batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
@@ -675,6 +686,7 @@ void Driver::CheckDisk() {
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
+  if (options_.capacity_bytes) replica_->SetCapacityBytes(options_.capacity_bytes());
   const bool was_full = node_->is_disk_full();
   node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes});
   if (node_->is_disk_full() == was_full) return;

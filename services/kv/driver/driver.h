@@ -34,8 +34,10 @@
 #include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/node/time_share.h"
+#include "services/kv/core/replication/eviction_options.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
+#include "services/kv/core/store/recent_reads.h"
 #include "services/kv/core/value/key_changes.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_data.h"
@@ -98,6 +100,8 @@ struct DriverOptions {
   std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
   // Returns how many of the free bytes the store does not need for itself. Empty: all.
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
+  // Called after spare_bytes; see Replica::SetCapacityBytes. May be empty.
+  std::function<uint64_t()> capacity_bytes;
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each input with the new entries of Output::key_changes, which may be none, and after each
@@ -122,6 +126,10 @@ struct DriverMeter {
   std::atomic<uint64_t> committed_bytes{0};
   std::atomic<uint64_t> overloaded{0};       // Writes rejected with OVERLOADED.
   std::atomic<uint64_t> disk_free_bytes{0};  // As of the latest check, if the directory is monitored.
+  // As in DataState and Evictor. The limit is 0 if there is none.
+  std::atomic<uint64_t> live_bytes{0};
+  std::atomic<uint64_t> live_bytes_max{0};
+  std::atomic<uint64_t> evicted_keys{0};
 };
 
 class Driver {
@@ -212,6 +220,9 @@ class Driver {
   const DriverOptions& options() const { return options_; }
   bool has_failover() const;
   Durability durability() const;
+  EvictionPolicy eviction_policy() const;
+  // As Evictor::recent_reads.
+  RecentReads* recent_reads() const;
   // For gRPC clients.
   const PublishedData& data() const { return data_; }
   // For Redis clients, which read the store itself.

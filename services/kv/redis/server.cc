@@ -133,6 +133,13 @@ MetricFamilies Server::Collect() const {
              static_cast<double>(statistics.closed));
   AddCounter(&families, "lamppost_kv_redis_refused_total",
              "New Redis connections beyond the limit of clients", static_cast<double>(statistics.rejected));
+  const DriverMeter& meter = port_->hub()->options.driver->meter();
+  AddGauge(&families, "lamppost_kv_redis_data_bytes", "The size of the live data",
+           static_cast<double>(meter.live_bytes));
+  AddGauge(&families, "lamppost_kv_redis_maxmemory_bytes", "The limit of the live data; 0: none",
+           static_cast<double>(meter.live_bytes_max));
+  AddCounter(&families, "lamppost_kv_redis_evicted_keys_total", "Keys that this node has evicted",
+             static_cast<double>(meter.evicted_keys));
   MetricFamilyBuilder failures(prometheus::MetricType::Counter, "lamppost_kv_redis_limit_failures_total",
                                "Redis commands that have failed at the limit which this option sets");
   for (const LimitFailures::Limit& limit : port_->hub()->limit_failures.limits())

@@ -268,6 +268,7 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.durability = settings.durability;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
   options.memory_bytes_max = settings.memory_bytes_max;
+  options.eviction = settings.eviction;
   // Deletions do not shrink the log, so it must not fill a small disk.
   std::error_code error;
   const uint64_t disk_bytes = std::filesystem::space(storage.directory(), error).capacity;
@@ -364,6 +365,7 @@ absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
   storage_options.memtable_bytes = settings_.memtable_bytes;
+  storage_options.compacts_early = settings_.eviction.policy != EvictionPolicy::kNoEviction;
   storage_options.acknowledgement = settings_.durability;
   storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   storage_options.mark_directory = kMemoryDirectory;
@@ -406,6 +408,8 @@ absl::Status Node::Open() {
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
+  if (settings_.eviction.policy != EvictionPolicy::kNoEviction)
+    driver_options.capacity_bytes = [this] { return storage_->CapacityBytes(); };
   driver_options.on_key_changes = [this](absl::Span<const KeyChange> changes) {
     if (redis_server_ != nullptr) redis_server_->OnKeyChanges(changes);
   };

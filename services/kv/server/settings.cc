@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
+#include "services/kv/core/store/recent_reads.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/server.h"
 #include "services/kv/redis/session/limits.h"
@@ -46,6 +47,8 @@ struct Flags {
   int redis_threads = 0;              // 0: not given.
   std::string redis_timeout;          // Empty: not given.
   std::string redis_command_timeout;  // Empty: not given.
+  std::string redis_policy;           // Empty: not given.
+  uint64_t redis_maxmemory = 0;       // 0: not given.
   std::string redis_wait;             // Empty: not given.
   std::string redis_witness;          // Empty: not given.
   std::string clock;                  // Empty: not given.
@@ -91,6 +94,19 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
                 "--redis-port");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
+  AddSizeOption(
+      app, "--redis-maxmemory", &flags->redis_maxmemory, {},
+      "Limit the live data on the disk to this size, by evicting keys or else by rejecting writes; if "
+      "not given or 0, the room on the disk is the limit");
+  app->add_option(
+         "--redis-maxmemory-policy", flags->redis_policy,
+         "Choose the keys to evict at that limit. allkeys-lru: those used least recently; volatile-lru: "
+         "the same among those with an expiry; volatile-ttl: those that expire first; if not given, "
+         "noeviction")
+      ->check(
+          CLI::IsMember(std::vector<std::string>(kEvictionPolicyNames.begin(), kEvictionPolicyNames.end()))
+              .description(""))
+      ->type_name("POLICY");
   AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
                 "Keep this much data in memory, at least 2MiB, half as records and half as blocks of files; "
                 "if not given, an eighth of --memory-bytes-max");
@@ -301,6 +317,18 @@ absl::StatusOr<uint64_t> ParseCommandTimeoutMs(const std::string& text) {
   return static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout));
 }
 
+// The times of recent reads get a 64th of the memory.
+EvictionOptions EvictionOptionsOf(const Flags& flags, uint64_t memory_bytes_max) {
+  constexpr uint64_t kReadsBytesMax = uint64_t{256} << 20;
+  EvictionOptions options;
+  for (size_t i = 0; i < kEvictionPolicyNames.size(); ++i) {
+    if (flags.redis_policy == kEvictionPolicyNames[i]) options.policy = static_cast<EvictionPolicy>(i);
+  }
+  options.live_bytes_max = flags.redis_maxmemory;
+  options.recent_reads_max = std::min(memory_bytes_max / 64, kReadsBytesMax) / RecentReads::kSlotBytes;
+  return options;
+}
+
 absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
     for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
@@ -308,12 +336,15 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
                                       {"--redis-wait", flags.redis_wait},
                                       {"--redis-witness", flags.redis_witness},
                                       {"--redis-command-timeout", flags.redis_command_timeout},
+                                      {"--redis-maxmemory-policy", flags.redis_policy},
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
     }
+    if (flags.redis_maxmemory != 0) return UsageError("--redis-maxmemory requires --redis-port");
     return flags.redis_threads == 0 ? absl::OkStatus() : UsageError("--redis-threads requires --redis-port");
   }
   settings->redis_socket = flags.redis_socket;
+  settings->eviction = EvictionOptionsOf(flags, settings->memory_bytes_max);
   const int processors = static_cast<int>(std::thread::hardware_concurrency());
   settings->redis_threads = flags.redis_threads > 0 ? flags.redis_threads : std::clamp(processors / 2, 1, 16);
   const absl::StatusOr<uint64_t> command_timeout_ms = ParseCommandTimeoutMs(flags.redis_command_timeout);

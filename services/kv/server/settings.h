@@ -40,6 +40,7 @@ struct Settings : ServerSettings {
   std::string redis_socket;      // The path of a Unix socket for the same clients. Empty: none.
   int redis_threads = 1;
   uint64_t redis_command_timeout_ms = 0;
+  EvictionOptions eviction;
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
   std::optional<Address> witness;           // Only with `failover`.

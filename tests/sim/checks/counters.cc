@@ -15,6 +15,7 @@ void IncrementsAddUp::OnEnd() {
     bool is_only_incremented = true;
     for (const Write* write : writes) {
       const Edit* const edit = write->Find(key)->edit;
+      is_only_incremented &= !write->is_eviction;
       if (edit == nullptr) continue;
       if (edit->verb == model::Verb::kIncrement) increments.push_back(write);
       is_only_incremented &= edit->verb == model::Verb::kIncrement && edit->expires_unix_ms == 0;

@@ -35,6 +35,13 @@ void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, co
   if (!removed.value) return;
   Compared();
   const std::string how = absl::StrCat("has lost ", ToString(removed), " to ", ToString(removal.timestamp));
+  if (removal.is_eviction) {
+    const auto policy = static_cast<kv::EvictionPolicy>(facts().plan().eviction_policy);
+    const bool is_allowed = policy == kv::EvictionPolicy::kAllKeysLru ||
+                            (policy != kv::EvictionPolicy::kNoEviction && removed.expires_unix_ms != 0);
+    if (!is_allowed) Differs(node, change.key, absl::StrCat(how, ", an eviction against the policy"));
+    return;
+  }
   const NodeIndex awaited = removal.given_up.contains(node) ? removal.coordinator : node;
   if (!removed.IsExpired(facts().WasAlwaysMember(node) ? facts().node(awaited).HighestWallMs()
                                                        : facts().HighestWallMs()))

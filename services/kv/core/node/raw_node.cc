@@ -58,8 +58,15 @@ void RawNode::Begin(uint64_t unix_us) {
   ++groups_;
   began_ms_ = NowMs();
   replica_->Begin(began_ms_, unix_us);
+  replica_->LimitData(Serves());
   full_at_bytes_ = replica_->written_bytes() + host_.group_bytes_max;
   AnnounceKeyChanges();
+}
+
+// Whether a Redis command would run in this group.
+bool RawNode::Serves() const {
+  if (failover_ != nullptr) return failover_->route().kind == Route::Kind::kExecute;
+  return state_ == NodeState::kServing || state_ == NodeState::kDiskFull;
 }
 
 void RawNode::Apply(absl::FunctionRef<void(Replica*)> input) {
@@ -69,7 +76,7 @@ void RawNode::Apply(absl::FunctionRef<void(Replica*)> input) {
 }
 
 // | the write        | waits while                                                                     |
-// | of a gRPC client | the replica is congested, or an earlier such write waits                        |
+// | of a gRPC client | IsOverloaded, or an earlier such write waits                                    |
 // | of Redis         | MustDefer, or any write waits                                                   |
 // | long, of Redis   | the group has other Redis writes; for up to a second, while any are unconfirmed |
 // | read-only        | its kind has used up its share of the time                                      |
@@ -78,7 +85,7 @@ void RawNode::Propose(Write write) {
   if (write.read_only_rank) {
     ProposeFirst(std::move(write));
   } else if (is_undoable ? waiting_.empty() && !write.is_long && !MustDefer()
-                         : backlog_.writes == 0 && !replica_->IsCongested()) {
+                         : backlog_.writes == 0 && !IsOverloaded()) {
     Run(std::move(write));
   } else {
     backlog_.writes += is_undoable ? 0 : 1;
@@ -94,8 +101,12 @@ void RawNode::ProposeFirst(Write write) {
   read_only_.emplace(rank, std::move(write));
 }
 
+bool RawNode::IsOverloaded() const {
+  return replica_->IsCongested() || replica_->evictor().IsBehind();
+}
+
 bool RawNode::MustDefer() const {
-  return replica_->IsCongested() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
+  return IsOverloaded() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
 }
 
 // Writes over gRPC and those of the peer may keep some commit unconfirmed all the time, hence the limit.

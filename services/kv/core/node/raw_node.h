@@ -174,6 +174,8 @@ class RawNode {
 
   uint64_t NowMs() const { return host_.now_us() / 1000; }
   bool HasUnconfirmed() const { return host_.has_unconfirmed && host_.has_unconfirmed(); }
+  bool Serves() const;
+  bool IsOverloaded() const;
   bool MayRunFirstWaiting() const;
   void Run(Write write);
   void RunReadOnly();

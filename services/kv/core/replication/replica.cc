@@ -14,6 +14,7 @@
 #include "services/kv/core/store/progress.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
@@ -69,6 +70,19 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
          std::all_of(proposal.operations.begin(), proposal.operations.end(), makes_room);
 }
 
+// Whether the limit of the live data applies. As in Redis, a client may still change expiries and run
+// scripts.
+bool AddsLiveData(const Proposal& proposal) {
+  return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
+           const absl::string_view key = OwnerOf(operation.key);
+           if (IsSystemKey(key) || key == kScriptsKey || key == kReceiptsKey) return false;
+           if (const auto* change = operation.As<action::ChangeFields>())
+             return !absl::c_all_of(change->map.fields, std::mem_fn(&FieldChange::IsDeletion));
+           if (const auto* change = operation.As<action::ChangeCollection>()) return change->adds;
+           return operation.Is<action::Put, action::Increment>();
+         });
+}
+
 // Whether the message brings no values, or fewer bytes than the present values of its keys have.
 bool MakesRoom(const SyncMessage& message, Table* table) {
   size_t added_bytes = 0;
@@ -99,6 +113,7 @@ Replica::Replica(ReplicaOptions options, const Store* store)
       members_(options_, &node_.state(), &data_, &group_),
       sender_(options_, &data_, &node_, &members_, &group_),
       ledger_(options_, data_.table(), &group_),
+      evictor_(options_.eviction, &data_, &group_),
       held_replies_(options_.held_replies_max) {
   data_.table()->ObserveElements(std::bind_front(&Ledger::OnElementEnding, &ledger_));
 }
@@ -317,6 +332,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   std::optional<absl::Status> refusal = WriteRefusal();
   if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = DeletionRefusal();
   if (refusal) return *refusal;
+  if (absl::Status status = evictor_.CheckRoom(); !status.ok() && AddsLiveData(proposal)) return status;
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(std::move(proposal), std::move(tag));
 }
@@ -751,6 +767,23 @@ void Replica::ExpireDue() {
   writer_.EndEvent();
 }
 
+// Like the writes of clients, evictions wait for a follower that is far behind.
+void Replica::LimitData(bool serves) {
+  if (options_.eviction.policy == EvictionPolicy::kNoEviction) return;
+  if (!serves || !node_.IsDecided() || readiness() != Readiness::kReady || DeletionRefusal())
+    return evictor_.StandBy();
+  if (IsCongested()) return;
+  evictor_.Evict([this](std::vector<Operation> evictions) {
+    Proposal proposal;
+    proposal.operations = std::move(evictions);
+    proposal.is_undoable = true;
+    writer_.EndEvent();
+    const absl::Status status = WriteUnchecked(std::move(proposal), RequestTag()).status();
+    writer_.EndEvent();
+    return status;
+  });
+}
+
 absl::Status Replica::WriteRecord(std::vector<Operation> operations) {
   Proposal proposal;
   proposal.operations = std::move(operations);
@@ -831,6 +864,7 @@ absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
 // While deletions are rejected, the searches pause or can wait.
 uint64_t Replica::NextTimeoutMs() const {
   if (IsUndoing()) return MayContinueUndo() ? 0 : UINT64_MAX;
+  if (evictor_.HasWork() && !IsCongested()) return 0;
   const uint64_t send_ms = sender_.NextTimeoutMs();
   return collector_.NextTimeoutMs() < send_ms && !DeletionRefusal() ? collector_.NextTimeoutMs() : send_ms;
 }

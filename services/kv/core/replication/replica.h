@@ -33,6 +33,7 @@
 #include "absl/status/statusor.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/replication/data_set.h"
+#include "services/kv/core/replication/evictor.h"
 #include "services/kv/core/replication/garbage_collector.h"
 #include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/held_replies.h"
@@ -121,6 +122,12 @@ class Replica {
   void SetFreeDiskBytes(uint64_t bytes) { node_.set_free_disk_bytes(bytes); }
   // While the disk is short, the node gives up absent members, if it has the authority.
   void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
+
+  // Sets the size at which the store fills its disk. It limits the live data if the node may evict.
+  void SetCapacityBytes(uint64_t bytes) { evictor_.set_capacity_bytes(bytes); }
+  // Call it after Begin. Evicts some keys if there is too much data, and if the node serves Redis clients.
+  // The evictions are undoable.
+  void LimitData(bool serves);
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
   // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
@@ -230,6 +237,7 @@ class Replica {
   // The highest argument of NoteFrame since the node last merged entries. A change shows progress.
   uint64_t furthest_frame() const { return furthest_frame_; }
   const Ledger& ledger() const { return ledger_; }
+  const Evictor& evictor() const { return evictor_; }
   // The number of versions that this process has written to merge amendments.
   uint64_t merges() const { return merges_; }
   // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
@@ -303,6 +311,7 @@ class Replica {
   Membership members_;
   Sender sender_;
   Ledger ledger_;
+  Evictor evictor_;
   Receiver receiver_;
   HeldReplies held_replies_;
   HorizonTracker horizon_;

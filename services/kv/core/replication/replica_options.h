@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/core/replication/eviction_options.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
@@ -85,6 +86,7 @@ struct ReplicaOptions {
   size_t held_replies_max = 10000;       // Writes that wait for other members.
   size_t index_page_bytes = 0;           // For tests; see PageTree. 0: each index chooses.
   LedgerLimits ledger;
+  EvictionOptions eviction;
   // Tombstones are kept for this long after every member has them, so that interrupted watches can resume.
   uint64_t tombstone_retention_ms = 0;
   // Beyond this number, the oldest tombstones are collected as soon as every member has them.

@@ -339,7 +339,8 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
     last_undoable_counter_ = counter;
     data_->NoteRedisWrite(result.version, is_logged);
   }
-  if (!steps.front().operation->Is<action::RemoveExpired>()) collector_->NoteWrites(steps.size());
+  const auto* removal = steps.front().operation->As<action::RemoveExpired>();
+  if (removal == nullptr || removal->is_eviction) collector_->NoteWrites(steps.size());
   if (!tag.id.empty())
     data_->requests()->Record({tag, result.version, result.sum, result.added, result.removed},
                               &group_->output.batch);

@@ -44,6 +44,7 @@ std::string EncodeCollectionState(const CollectionIndex::State& index, const Col
   PutVersionVector(state.stale_writes, &out);
   PutBigEndian64(state.indexed_hash.high, &out);
   PutBigEndian64(state.indexed_hash.low, &out);
+  PutVarint(state.indexed_bytes, &out);
   PutString(state.stale_from, &out);
   PutString(state.cursor, &out);
   PutVarint(state.awaited_counter, &out);
@@ -74,6 +75,7 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   }
   state->stale_writes = GetVersionVector(&decoder);
   state->indexed_hash = {decoder.BigEndian64(), decoder.BigEndian64()};
+  state->indexed_bytes = decoder.Varint();
   state->stale_from = decoder.String();
   state->cursor = decoder.String();
   state->awaited_counter = decoder.Varint();

@@ -52,7 +52,8 @@ struct CollectionState {
   // These bound the writes of the elements, so that most new cutoffs need not look at any element.
   std::map<Origin, Counters> indexed_writes;
   VersionVector stale_writes;
-  Hash128 indexed_hash;  // The sum of the indexed elements' parts of the content hash.
+  Hash128 indexed_hash;        // The sum of the indexed elements' parts of the content hash.
+  uint64_t indexed_bytes = 0;  // Their part of DataState::live_bytes.
 
   // Tree keys, as in CollectionIndex.
   std::string stale_from;  // No stale entry is before it. Empty: there is none.

@@ -107,16 +107,26 @@ void Collections::Hide(const Loaded& collection, const Hash128& part) {
   state_->hidden_hash.Add(collection.key, part);
 }
 
-void Collections::Count(Loaded* collection, const Version& version, const Hash128& part) {
+void Collections::Count(Loaded* collection, absl::string_view name, const Version& version,
+                        const Hash128& part) {
   CollectionState& state = collection->state;
   for (const Timestamp& write : WritesOf(version)) {
     CollectionState::Counters& counters = state.indexed_writes[write.origin];
     counters = {std::min(counters.oldest, write.counter), std::max(counters.newest, write.counter)};
   }
   state.indexed_hash = Add(state.indexed_hash, part);
+  const uint64_t bytes = LiveBytesOf(collection->key.size() + name.size(), version.value->bytes.size());
+  state.indexed_bytes += bytes;
+  state_->live_bytes += bytes;
   if (!state.has_header) return;
   Show(*collection, part);
   AnnounceGrowth(*collection);
+}
+
+// Both numbers come from the disk, so damage can make them too low.
+void Collections::SubtractBytes(Loaded* collection, uint64_t bytes) {
+  for (uint64_t* const sum : {&collection->state.indexed_bytes, &state_->live_bytes})
+    *sum -= std::min(*sum, bytes);
 }
 
 void Collections::AnnounceGrowth(const Loaded& collection) {
@@ -134,6 +144,7 @@ void Collections::StartGeneration(Loaded* collection) {
   }
   state.indexed_writes.clear();
   state.indexed_hash = {};
+  SubtractBytes(collection, state.indexed_bytes);
 }
 
 void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
@@ -171,7 +182,7 @@ void Collections::AddStale(Loaded* collection, absl::string_view name, const Ver
   RepeatSweep();
 }
 
-void Collections::OnElement(const ElementKey& element, bool was_tombstone,
+void Collections::OnElement(const ElementKey& element, bool was_tombstone, size_t value_bytes_before,
                             const std::optional<Hash128>& part_before, const Version* after,
                             const std::optional<Hash128>& part_after) {
   Loaded* const collection = Load(element.key, element.kind);
@@ -192,12 +203,13 @@ void Collections::OnElement(const ElementKey& element, bool was_tombstone,
   if (!was_indexed.ok()) return status_.Update(was_indexed.status());
   if (*was_indexed && !part_before) return status_.Update(DamagedRecord("index"));
   if (*was_indexed) {
+    SubtractBytes(collection, LiveBytesOf(element.key.size() + element.name.size(), value_bytes_before));
     state.indexed_hash = Subtract(state.indexed_hash, *part_before);
     if (state.has_header) Hide(*collection, *part_before);
   }
   const Timestamp version = after == nullptr ? Timestamp() : after->timestamp;
   if (shown) {
-    Count(collection, *after, *part_after);
+    Count(collection, element.name, *after, *part_after);
     const auto is_live = [&](const Timestamp& write) { return state.cutoff.IsLive(write); };
     if (!after->amendments.empty() && !absl::c_all_of(WritesOf(*after), is_live))
       AddStale(collection, element.name, *after);
@@ -280,7 +292,7 @@ void Collections::Recount(Loaded* collection, size_t* budget) {
     return version;
   };
   const auto count = [&](absl::string_view name, const Version& version) {
-    Count(collection, version, *ContentHash::PartOf(key_of(name), version));
+    Count(collection, name, version, *ContentHash::PartOf(key_of(name), version));
   };
   const absl::Status status =
       ContinueRecount(collection->kind, find, count, &collection->index, &collection->state, budget);

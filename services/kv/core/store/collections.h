@@ -73,8 +73,9 @@ class Collections {
 
   // The table calls these two after each change. `after` may be null. Parts are those of the content hash,
   // which the table has removed from the hidden hash and added to it.
-  void OnElement(const ElementKey& element, bool was_tombstone, const std::optional<Hash128>& part_before,
-                 const Version* after, const std::optional<Hash128>& part_after);
+  void OnElement(const ElementKey& element, bool was_tombstone, size_t value_bytes_before,
+                 const std::optional<Hash128>& part_before, const Version* after,
+                 const std::optional<Hash128>& part_after);
   void OnHeader(const std::string& key, std::optional<Value::Kind> kind_before, const Version* after);
 
   // Whether dead elements of the key remain. Its tombstone must then stay, because it may be all that ends
@@ -101,7 +102,8 @@ class Collections {
   // Moves a part between the two hashes.
   void Show(const Loaded& collection, const Hash128& part);
   void Hide(const Loaded& collection, const Hash128& part);
-  void Count(Loaded* collection, const Version& version, const Hash128& part);
+  void Count(Loaded* collection, absl::string_view name, const Version& version, const Hash128& part);
+  void SubtractBytes(Loaded* collection, uint64_t bytes);
   void StartGeneration(Loaded* collection);
   void SetHeader(Loaded* collection, bool has_header, Cutoff cutoff);
   void SetCutoff(Loaded* collection, Cutoff cutoff);

@@ -14,14 +14,13 @@ namespace {
 
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
+constexpr uint8_t kHasLiveBytes = 0x02;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
 constexpr uint8_t kHasClusterId = 0x20;
 constexpr uint8_t kClusterIdIsFinal = 0x40;
 constexpr uint8_t kHasKeyGcWatermark = 0x80;  // Otherwise it equals the GC watermark.
-constexpr uint8_t kKnownStateFlags =
-    kRemoved | kJoined | kFilling | kHasHiddenHash | kHasClusterId | kClusterIdIsFinal | kHasKeyGcWatermark;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -162,9 +161,11 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   out.push_back(static_cast<char>(
       (node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0) |
       (has_hidden_hash ? kHasHiddenHash : 0) | (node.cluster_id.value != 0 ? kHasClusterId : 0) |
-      (node.cluster_id.is_final ? kClusterIdIsFinal : 0) | (has_key_gc_watermark ? kHasKeyGcWatermark : 0)));
+      (node.cluster_id.is_final ? kClusterIdIsFinal : 0) | (has_key_gc_watermark ? kHasKeyGcWatermark : 0) |
+      (data.live_bytes != 0 ? kHasLiveBytes : 0)));
   if (node.cluster_id.value != 0) PutBigEndian64(node.cluster_id.value, &out);
   if (has_key_gc_watermark) PutVersionVector(data.key_gc_watermark, &out);
+  if (data.live_bytes != 0) PutVarint(data.live_bytes, &out);
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number :
@@ -202,6 +203,7 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
     return DamagedRecord("state");
   state.key_gc_watermark =
       (flags & kHasKeyGcWatermark) != 0 ? GetVersionVector(&decoder) : state.gc_watermark;
+  if (flags & kHasLiveBytes) state.live_bytes = decoder.Varint();
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
   for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones,
@@ -212,7 +214,7 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
     state.final_redis_counter = decoder.Varint();
     if (state.redis_writes.empty()) return DamagedRecord("state");
   }
-  if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
+  if (!decoder.Done()) return DamagedRecord("state");
   return state;
 }
 

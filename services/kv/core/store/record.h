@@ -93,10 +93,17 @@ struct Dictionary {
   std::vector<FloorEntry> floor;
 };
 
+// Returns what a key or element with a value adds to DataState::live_bytes. The key of an element includes
+// its name. The constant stands for the rest of the record, and for its entries in the indexes.
+constexpr uint64_t LiveBytesOf(size_t key_bytes, size_t value_bytes) {
+  return key_bytes + value_bytes + 64;
+}
+
 // The part that describes the stored versions. Only DataSet and its Table change it.
 struct DataState {
   VersionVector version_vector;
   uint64_t keys = 0;            // Keys with a value, without system keys and elements.
+  uint64_t live_bytes = 0;      // Of these keys and their indexed elements; see LiveBytesOf.
   uint64_t tombstones = 0;      // Also those of elements.
   uint64_t key_tombstones = 0;  // Without those of elements.
   uint64_t max_write = 0;       // The greatest counter of all known writes.

@@ -102,6 +102,10 @@ absl::StatusOr<RecordView> ParseRecord(absl::string_view record) {
   return view;
 }
 
+uint64_t ArrivalUnixMsOf(const RecordView& view) {
+  return view.arrival.empty() ? 0 : Decoder(view.arrival.substr(1)).Varint();
+}
+
 std::string JoinRecord(const RecordView& view, std::string out) {
   const size_t bytes = kNumbersBytes + view.context.size() + view.request.size() + view.arrival.size() +
                        view.amendments.size() + view.value.size();

@@ -52,6 +52,8 @@ struct RecordView {
 
 // Splits a record into its fields without copying. Does not look into the context and the amendments.
 absl::StatusOr<RecordView> ParseRecord(absl::string_view record);
+// As Arrival::unix_ms.
+uint64_t ArrivalUnixMsOf(const RecordView& view);
 // Returns the record without its request tag, arrival and extension, which a snapshot file omits.
 std::string WithoutRequestAndArrival(RecordView view);
 // The inverse of ParseRecord. Reuses the memory of `out`.

@@ -9,6 +9,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/key_sequence.h"
 #include "services/kv/core/store/progress.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/content_hash.h"
 #include "services/kv/core/value/limits.h"
 
@@ -24,6 +25,10 @@ constexpr size_t kStepsForALookup = 8;
 // A change of an element can fill or empty its collection, and the counts of the keys then need the header.
 absl::Status ReadHeaderOf(const std::string& key, Table* table) {
   return IsElementKey(key) ? table->TimestampOf(std::string(OwnerOf(key))).status() : absl::OkStatus();
+}
+
+bool RemovesExpired(const Version& version) {
+  return version.replaces_expired && !IsEviction(version);
 }
 
 }  // namespace
@@ -93,7 +98,8 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
                                   .is_tombstone = !view->kind,
-                                  .kind = view->kind.value_or(Value::Kind::kText)});
+                                  .kind = view->kind.value_or(Value::Kind::kText),
+                                  .value_bytes = view->value.size()});
   slot->is_covered = decoder_.IsWithin(state_->version_vector, *view);
   if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
   read_bytes_ += slot->record.size();
@@ -309,7 +315,7 @@ absl::Status Table::Drop(const std::string& key) {
 // An unreadable version counts as none.
 void Table::Announce(Slot* slot, const Version* after, uint64_t now_unix_ms) {
   KeyChange& change = key_changes_.Of(OwnerOf(slot->key));
-  const bool removes_expired = after != nullptr && after->replaces_expired;
+  const bool removes_expired = after != nullptr && RemovesExpired(*after);
   change.is_written |= after != nullptr && !removes_expired;
   change.is_modified |= !removes_expired;
   if (!key_changes_.has_events() || !IsClientKey(slot->key)) return;
@@ -339,8 +345,8 @@ void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSumma
   if (!IsElementKey(slot.key)) {
     collections_.OnHeader(slot.key, before ? std::make_optional(before->kind) : std::nullopt, after);
   } else if (const std::optional<ElementKey> element = ParseElementKey(slot.key)) {
-    collections_.OnElement(*element, before && before->is_tombstone, part_of(before), after,
-                           part_of(slot.now));
+    collections_.OnElement(*element, before && before->is_tombstone, before ? before->value_bytes : 0,
+                           part_of(before), after, part_of(slot.now));
   }
 }
 
@@ -352,6 +358,9 @@ void Table::Clear(Slot* slot) {
     if (count != nullptr && *count > 0) --*count;
     if (slot->now->is_tombstone && IsClientKey(slot->key) && state_->key_tombstones > 0)
       --state_->key_tombstones;
+    if (count == &state_->keys)
+      state_->live_bytes -=
+          std::min(state_->live_bytes, LiveBytesOf(slot->key.size(), slot->now->value_bytes));
   }
   slot->now.reset();
   std::string().swap(slot->record);
@@ -409,7 +418,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   // A version from a peer may have extended the value in time.
   const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
   if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&
-      (version.replaces_expired || before->expires_unix_ms <= now_unix_ms) &&
+      (RemovesExpired(version) || before->expires_unix_ms <= now_unix_ms) &&
       !(IsCollection(before->kind) && collections_.Find(slot->key, before->kind)->IsEmptied())) {
     counts_.AddExpired();
     key_changes_.Of(slot->key).expired_unix_ms = before->expires_unix_ms;
@@ -426,10 +435,13 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .part = part.value_or(Hash128()),
                .origin = encoder_.NumberOf(version.timestamp.origin),
                .is_tombstone = version.IsTombstone(),
-               .kind = version.value ? version.value->kind : Value::Kind::kText};
+               .kind = version.value ? version.value->kind : Value::Kind::kText,
+               .value_bytes = version.value ? version.value->bytes.size() : 0};
   if (part) HashOf(*slot).Add(slot->key, *part);
-  if (uint64_t* const count = CountOf(*slot)) ++*count;
   if (version.IsTombstone() && IsClientKey(slot->key)) ++state_->key_tombstones;
+  uint64_t* const count = CountOf(*slot);
+  if (count != nullptr) ++*count;
+  if (count == &state_->keys) state_->live_bytes += LiveBytesOf(slot->key.size(), slot->now->value_bytes);
   state_->max_write = std::max(state_->max_write, version.timestamp.counter);
   if (greatest_key_ && slot->key > *greatest_key_) *greatest_key_ = slot->key;
   UpdateCollections(*slot, before, &version);

@@ -162,6 +162,7 @@ class Table {
 
   // Returns the counts of the keys with all staged changes. visits_max: as for KeyCounts::MoveTo.
   KeyCounts CountKeys(uint64_t now_unix_ms, size_t visits_max);
+  const KeyCounts& committed_counts() const { return counts_; }
   // Lets the stored counts follow the time. Call it in each group, before WriteTo.
   void CountExpiries(uint64_t now_unix_ms, size_t reads_max);
 
@@ -206,6 +207,7 @@ class Table {
     OriginNumber origin = 0;
     bool is_tombstone = false;
     Value::Kind kind = Value::Kind::kText;  // Unless it is a tombstone.
+    size_t value_bytes = 0;
   };
   // A key that this group has read or written.
   struct Slot {

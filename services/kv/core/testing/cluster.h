@@ -58,6 +58,7 @@ struct Tuning {
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
   uint64_t undo_group_bytes = ReplicaOptions().undo_group_bytes;
+  EvictionOptions eviction = {};
   uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 

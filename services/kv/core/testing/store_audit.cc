@@ -133,6 +133,7 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
     from = entries.empty() ? "" : entries.back().tree_key + '\0';
   }
   uint64_t size = 0;
+  uint64_t live_bytes = 0;
   uint64_t tombstones = 0;
   for (const auto& [name, version] : elements) {
     if (IsOrderedByName(kind) && !state.records.IsWithinBounds(name))
@@ -149,12 +150,15 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
       continue;
     }
     ++size;
+    live_bytes += LiveBytesOf(key.size() + name.size(), version.value->bytes.size());
     std::string buffer;
     const std::optional<IndexEntry> entry = *index.Find(name, &buffer);
     if (!shown || !entry || entry->bytes.value_or(version.value->bytes) != shown->bytes)
       return "has an index entry that differs from its element";
   }
   if (tombstones != state.records.tombstones) return "counts its tombstones wrongly";
+  if (live_bytes != state.indexed_bytes) return "counts its bytes wrongly";
+  counted->live_bytes += live_bytes;
   if (size != index.size()) return absl::StrCat("has ", size, " elements, but counts ", index.size());
   if (RankedOrderOf(kind) && !HasExactRanks(index, *RankedOrderOf(kind))) return "has a wrong rank";
   if (!rest.state().tree.root.empty()) return "has an index entry without an element";
@@ -229,6 +233,8 @@ std::string Audit(const StoreReader& store) {
     if (!IsValidVersionOf(key, version)) return "a version does not fit its key";
     if (!IsSystemKey(key) && version.IsTombstone()) ++counted.tombstones;
     if (IsClientKey(key)) ++(version.value ? counted.keys : counted.key_tombstones);
+    if (IsClientKey(key) && version.value)
+      counted.live_bytes += LiveBytesOf(key.size(), version.value->bytes.size());
     if (version.expires_unix_ms != 0) {
       const KeyCounts::Entry entry = {key, version.timestamp.origin.node_id, version.expires_unix_ms,
                                       ParseRecord(**store.Get(Space::kData, key))->extension_ms};
@@ -256,6 +262,7 @@ std::string Audit(const StoreReader& store) {
     return absl::StrCat("the state counts ", state->keys, " keys and ", state->tombstones,
                         " tombstones, but the store has ", counted.keys, " and ", counted.tombstones);
   }
+  if (counted.live_bytes != state->live_bytes) return "the state counts the live bytes wrongly";
   if (counted.hash != state->hash || counted.hidden_hash != state->hidden_hash)
     return "the content hash does not match the stored versions";
   if (counted.max_write > state->max_write)

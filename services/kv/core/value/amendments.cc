@@ -27,6 +27,7 @@ constexpr uint8_t kAmendmentFlags = 0x0f;
 // The optional last byte.
 constexpr uint8_t kIsTake = 0x01;
 constexpr uint8_t kHasOlderElements = 0x02;
+constexpr uint8_t kIsEviction = 0x04;  // The only mark without a collection.
 
 void PutTimestamps(const std::set<Timestamp>& timestamps, std::string* out) {
   PutVarint(timestamps.size(), out);
@@ -365,6 +366,7 @@ std::string EncodeAmendments(const Amendments& amendments) {
   const uint8_t marks =
       (amendments.is_take ? kIsTake : 0) | (amendments.has_older_elements ? kHasOlderElements : 0);
   if (marks != 0 && (flags & kHasCollection)) out.push_back(static_cast<char>(marks));
+  if (amendments.is_eviction && !(flags & kHasCollection)) out.push_back(kIsEviction);
   return out;
 }
 
@@ -398,6 +400,9 @@ std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t cou
     decoder.Require(marks != 0 && marks <= (kIsTake | kHasOlderElements));
     amendments->is_take = (marks & kIsTake) != 0;
     amendments->has_older_elements = (marks & kHasOlderElements) != 0;
+  } else if (!decoder.rest().empty()) {
+    decoder.Require(decoder.Byte() == kIsEviction);
+    amendments->is_eviction = true;
   }
   if (!decoder.IsValid()) amendments.reset();
   return amendments;
@@ -433,6 +438,12 @@ Amendments AmendmentsOf(const Version& version) {
   amendments.increments.start = IntegerOf(*version.value);
   if (version.expires_unix_ms != 0) amendments.expiries.emplace(version.timestamp, version.expires_unix_ms);
   return amendments;
+}
+
+// The last byte spares the removal of an expired value the decoding.
+bool IsEviction(const Version& version) {
+  return version.replaces_expired && version.amendments.ends_with(kIsEviction) &&
+         AmendmentsOf(version).is_eviction;
 }
 
 bool IsMerge(const Version& version) {
@@ -514,6 +525,8 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   if (expiry && expiry->is_renewal) amendments.renewals = {timestamp};
   if (operation.AmendsContent() && amendments.created.counter == 0) amendments.created = timestamp;
   amendments.is_take = false;
+  const auto* removal = operation.As<action::RemoveExpired>();
+  amendments.is_eviction = removal != nullptr && removal->is_eviction;
   if (const auto* change = operation.As<action::ChangeCollection>()) {
     if (change->is_base) amendments.cutoff.base = timestamp;
     amendments.is_take = change->is_take;
@@ -585,6 +598,7 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
     if (!merged.value) {
       const bool has_expired = side.version.replaces_expired || side.version.IsExpired(now_unix_ms);
       merged.replaces_expired |= has_expired && side.base() == joined.cutoff.base;
+      joined.is_eviction |= side.original.is_eviction && side.base() == joined.cutoff.base;
     } else if (side.kind == kind) {
       JoinRegisters(side, other, &joined);
       has_live_writes |= BringsLiveWrites(side, other, now_unix_ms);

@@ -47,6 +47,8 @@ struct Amendments {
   bool has_older_elements = false;  // Live elements may precede `created`.
   StreamState stream;
 
+  bool is_eviction = false;  // Of a tombstone; see IsEviction.
+
   // Returns the longest of `expiries`; 0: never.
   uint64_t ExpiresUnixMs() const;
 };
@@ -63,6 +65,9 @@ bool IsValidVersionOf(absl::string_view stored_key, const Version& version);
 // A Put or Delete is its own base.
 Amendments AmendmentsOf(const Version& version);
 
+// Whether the version is the tombstone of an eviction, or the merge of one. It merges like the tombstone of
+// an expired value, but clients see it like a deletion.
+bool IsEviction(const Version& version);
 // Whether a node has written the valid version by itself, as the result of MergeAmendments. Also true for a
 // header that only accompanies removals.
 bool IsMerge(const Version& version);

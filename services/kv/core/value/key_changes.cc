@@ -25,6 +25,7 @@ void AppendKeyEvents(const Version* before, const Version* after, uint64_t now_u
   const bool had_value = before != nullptr && before->value;
   const bool had_expired = had_value && before->IsExpired(now_unix_ms);
   if (after == nullptr || after->IsTombstone()) {
+    if (had_value && !had_expired && after != nullptr && IsEviction(*after)) return add(Kind::kEvicted);
     const bool is_expiry = had_expired || (after != nullptr && after->replaces_expired);
     if (had_value) add(is_expiry ? Kind::kExpired : Kind::kDeleted);
     return;

@@ -33,6 +33,7 @@ struct KeyEvent {
     kExpiryRemoved,
     kDeleted,
     kExpired,
+    kEvicted,
     kElementsAdded,  // Or changed.
     kElementsRemoved
   };

@@ -116,7 +116,9 @@ struct Expire {
 };
 
 // The writes that a node makes by itself.
-struct RemoveExpired {};
+struct RemoveExpired {
+  bool is_eviction = false;  // The value need not have expired.
+};
 // Stores the result of MergeAmendments or MergeElements. The fields are those of Version.
 struct StoreMerge {
   std::optional<Value> value;

@@ -116,7 +116,8 @@ struct Version {
   RequestTag request;
   // Expiry by wall clocks; 0: never. An expired version reads as absent.
   uint64_t expires_unix_ms = 0;
-  // True if this tombstone replaced an expired value or an empty collection; no client deleted the key.
+  // True if this tombstone replaced an expired or evicted value, or an empty collection; no client deleted
+  // the key.
   bool replaces_expired = false;
   Arrival arrival = {};  // Ignored in comparisons.
   // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h), or an ElementState (element.h).

@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <functional>
 
+#include "services/kv/core/store/recent_reads.h"
 #include "services/kv/redis/commands/command.h"
 #include "services/kv/redis/commands/command_table.h"
 #include "services/kv/redis/commands/scan_cursors.h"
@@ -25,6 +26,7 @@ struct Environment {
   SlowLog slow_log = {};
   Subscriptions subscriptions = {};
   WatchedKeys watched_keys = {};
+  RecentReads* const recent_reads = nullptr;  // Null: no eviction depends on reads.
   // Answers INFO within a transaction or a script. Thread-safe.
   const std::function<void(const Call&)> reply_info = {};
 };

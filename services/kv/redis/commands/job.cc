@@ -86,6 +86,9 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
     if (command->Has(Command::kScans)) state.scan = {};
   }
   if (!is_exec && context.watch != nullptr && transaction->status().ok()) context.watch->EndCommand();
+  if (RecentReads* const reads = turn.environment->recent_reads) {
+    for (const KeyHash key : context.keys.hashes()) reads->Note(key, transaction->now_unix_ms());
+  }
   return transaction->TakeOperations(turn.environment->value_bytes_max);
 }
 
@@ -104,6 +107,7 @@ std::string ErrorText(const absl::Status& status) {
       absl::IsAborted(status))
     code = "LOADING";
   if (reason == reasons::kDiskFull) code = "MISCONF";
+  if (reason == reasons::kMaxmemoryReached) code = "OOM";
   return absl::StrCat(code, " ", status.message());
 }
 

@@ -31,7 +31,7 @@ void Del(const Call& call) {
   call.reply.Integer(deleted);
 }
 
-// Also TOUCH, since nothing is evicted.
+// Also TOUCH, because each command that names a key counts as its use.
 void Exists(const Call& call) {
   int64_t found = 0;
   for (size_t i = 1; i < call.request.size(); ++i) found += call.transaction.Exists(call.Key(i)) ? 1 : 0;

@@ -56,6 +56,8 @@ EventName NameOf(const KeyEvent& event) {
     case KeyEvent::Kind::kElementsAdded:
     case KeyEvent::Kind::kElementsRemoved:
       return NameOfElements(event);
+    case KeyEvent::Kind::kEvicted:
+      return {"evicted", 'e'};
     case KeyEvent::Kind::kExpired:
       break;
   }

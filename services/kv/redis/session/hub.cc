@@ -13,6 +13,7 @@ Hub::Hub(Options port_options, const Poster& post)
       environment{.commands = NewCommandTable(),
                   .value_bytes_max = options.value_bytes_max,
                   .cursors = ScanCursors(statistics.run_id),
+                  .recent_reads = options.driver->recent_reads(),
                   .reply_info =
                       [this](const Call& call) {
                         ReplyInfo(*this, call.request, call.context, &call.transaction, &call.reply);

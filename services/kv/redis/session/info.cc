@@ -44,22 +44,27 @@ std::string HumanBytes(uint64_t bytes) {
   return absl::StrFormat("%.2f%c", number, units[0]);
 }
 
-// All resident memory counts as used, so none counts as fragmented.
-std::string MemoryLines(const rusage& usage) {
+// Dashboards compare used_memory with maxmemory, so with a limit it is the size of the live data.
+std::string MemoryLines(const Driver& driver, const rusage& usage) {
+  const uint64_t live_bytes = driver.meter().live_bytes;
+  const uint64_t limit_bytes = driver.meter().live_bytes_max;
   const uint64_t resident_bytes = ResidentBytes();
-  const uint64_t peak_bytes = std::max<uint64_t>(resident_bytes, usage.ru_maxrss * 1024);
+  const uint64_t used_bytes = limit_bytes == 0 ? resident_bytes : live_bytes;
+  const uint64_t peak_bytes =
+      std::max<uint64_t>({used_bytes, resident_bytes, static_cast<uint64_t>(usage.ru_maxrss) * 1024});
   const uint64_t host_bytes = sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
   std::string lines;
-  for (const auto& [name, bytes] : {std::pair("used_memory", resident_bytes),
+  for (const auto& [name, bytes] : {std::pair("used_memory", used_bytes),
                                     {"used_memory_rss", resident_bytes},
                                     {"used_memory_peak", peak_bytes},
                                     {"total_system_memory", host_bytes},
-                                    {"maxmemory", 0}})
+                                    {"maxmemory", limit_bytes}})
     absl::StrAppend(&lines, name, ":", bytes, "\n", name, "_human:", HumanBytes(bytes), "\n");
-  return lines +
-         absl::StrFormat(
-             "used_memory_peak_perc:%.2f%%\nmaxmemory_policy:noeviction\nmem_fragmentation_ratio:1.00\n",
-             100 * static_cast<double>(resident_bytes) / static_cast<double>(peak_bytes));
+  return lines + absl::StrFormat(
+                     "used_memory_peak_perc:%.2f%%\nused_memory_dataset:%d\nmaxmemory_policy:%s\n"
+                     "mem_fragmentation_ratio:1.00\n",
+                     100 * static_cast<double>(used_bytes) / static_cast<double>(peak_bytes), live_bytes,
+                     NameOf(driver.eviction_policy()));
 }
 
 std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
@@ -68,13 +73,13 @@ std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
   for (const Command& command : hub.environment.commands.all()) calls += command.statistics->calls;
   const Subscriptions& subscriptions = hub.environment.subscriptions;
   return absl::StrFormat(
-      "total_connections_received:%d\ntotal_commands_processed:%d\nexpired_keys:%d\nevicted_keys:0\n"
+      "total_connections_received:%d\ntotal_commands_processed:%d\nexpired_keys:%d\nevicted_keys:%d\n"
       "keyspace_hits:%d\nkeyspace_misses:%d\npubsub_channels:%d\npubsub_patterns:%d\n"
       "pubsubshard_channels:%d\ntotal_error_replies:%d\nrejected_connections:%d\n",
-      statistics.sessions_begun.load(), calls, counts.expired(), statistics.hits.load(),
-      statistics.misses.load(), subscriptions.CountNames(Topic::kChannel),
-      subscriptions.CountNames(Topic::kPattern), subscriptions.CountNames(Topic::kShard),
-      statistics.errors.load(), statistics.rejected.load());
+      statistics.sessions_begun.load(), calls, counts.expired(),
+      hub.options.driver->meter().evicted_keys.load(), statistics.hits.load(), statistics.misses.load(),
+      subscriptions.CountNames(Topic::kChannel), subscriptions.CountNames(Topic::kPattern),
+      subscriptions.CountNames(Topic::kShard), statistics.errors.load(), statistics.rejected.load());
 }
 
 std::string WitnessLines(const WitnessStatus& witness) {
@@ -162,7 +167,7 @@ void ReplyInfo(const Hub& hub, const Request& request, const Context& context, T
                         "\nmaxclients:", hub.options.ClientsMax(),
                         "\nblocked_clients:", statistics.blocked.load(), "\n");
   });
-  add("Memory", [&] { return MemoryLines(usage); });
+  add("Memory", [&] { return MemoryLines(*hub.options.driver, usage); });
   add("Persistence", [&] {
     return absl::StrCat("loading:", state == NodeState::kServing && !is_refused ? 0 : 1,
                         "\nrdb_bgsave_in_progress:0\naof_enabled:1\naof_rewrite_in_progress:0\n");

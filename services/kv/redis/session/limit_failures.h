@@ -24,11 +24,11 @@ class LimitFailures {
 
   // Also logs aborted commands. Ignores all other errors. client: its address.
   void Add(const absl::Status& error, absl::string_view client);
-  const std::array<Limit, 3>& limits() const { return limits_; }
+  const std::array<Limit, 4>& limits() const { return limits_; }
 
  private:
-  std::array<Limit, 3> limits_ = {
-      {{"--memory-bytes-max"}, {"--redis-command-timeout"}, {"--value-bytes-max"}}};
+  std::array<Limit, 4> limits_ = {
+      {{"--memory-bytes-max"}, {"--redis-command-timeout"}, {"--value-bytes-max"}, {"--redis-maxmemory"}}};
   Limit aborts_;
 };
 

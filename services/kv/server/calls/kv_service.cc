@@ -184,6 +184,8 @@ void KvServiceImpl::RunGet(std::unique_ptr<GetCall> call) {
     ReadSession session(node_context_->driver()->published());
     absl::Status status =
         ReadKey(*store_, node_context_->driver()->data().clock(), request, &session, response);
+    if (RecentReads* const reads = node_context_->driver()->recent_reads())
+      reads->Note(HashOfKey(request.key()), node_context_->driver()->data().clock().UnixMs());
     const RequestMeter::Clock::duration spent = RequestMeter::Clock::now() - began;
     if (spent >= kSlowGet) {
       const auto until = began + kQueueTimeFactor * spent;

@@ -1,0 +1,215 @@
+#include "services/kv/core/replication/evictor.h"
+
+#include <algorithm>
+#include <functional>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/replication/random.h"
+#include "services/kv/core/store/progress.h"
+#include "services/kv/core/value/databases.h"
+#include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr size_t kSampledRanksMax = 1024;
+constexpr size_t kKeysForACandidate = 5;
+// The first lap may only sample, and the second one may meet only keys that have just been used. After the
+// third one, the ranks no longer count.
+constexpr int kChoosyLapsMax = 3;
+// The values that one group evicts. It keeps several copies of them in memory.
+constexpr uint64_t kEvictedBytesMax = uint64_t{4} << 20;
+// The data may exceed its limit by this part while the walk passes keys that stay.
+constexpr uint64_t kToleratedPartOfLimit = 16;
+
+bool UsesReads(EvictionPolicy policy) {
+  return policy == EvictionPolicy::kVolatileLru || policy == EvictionPolicy::kAllKeysLru;
+}
+
+// The records of the Redis port, such as its scripts, belong to no database.
+bool IsInDatabase(absl::string_view key) {
+  return IsClientKey(key) && DatabaseOf(key);
+}
+
+}  // namespace
+
+Evictor::Evictor(const EvictionOptions& options, DataSet* data, Group* group)
+    : options_(options),
+      data_(data),
+      table_(data->table()),
+      group_(group),
+      recent_reads_(UsesReads(options.policy) ? std::make_unique<RecentReads>(options.recent_reads_max)
+                                              : nullptr) {}
+
+// During a full Sync, the store of either node can hold the data twice. The last fifth is for tombstones, and
+// for replaced values until their compaction.
+std::optional<uint64_t> Evictor::Limit() const {
+  std::optional<uint64_t> limit;
+  if (options_.live_bytes_max != 0) limit = options_.live_bytes_max;
+  if (options_.policy == EvictionPolicy::kNoEviction || !capacity_bytes_) return limit;
+  return std::min(limit.value_or(UINT64_MAX), std::max<uint64_t>(*capacity_bytes_ / 5 * 2, 1));
+}
+
+uint64_t Evictor::ExcessBytes() const {
+  const uint64_t live_bytes = data_->state().live_bytes;
+  return live_bytes - std::min(live_bytes, Limit().value_or(UINT64_MAX));
+}
+
+// Suppose that the operator has allowed more than the disk's share. The keys that cannot go may then use it.
+absl::Status Evictor::CheckRoom() const {
+  if (can_make_room_ || ExcessBytes() == 0 || data_->state().live_bytes <= options_.live_bytes_max)
+    return absl::OkStatus();
+  const bool is_given = options_.live_bytes_max != 0;
+  return MakeRetryableError(
+      absl::StatusCode::kResourceExhausted, reasons::kMaxmemoryReached,
+      absl::StrCat("command not allowed when used memory > 'maxmemory'. The data exceeds ",
+                   is_given ? options_.live_bytes_max : *Limit(), " bytes, and ", NameOf(options_.policy),
+                   " can evict no key; delete keys, or ",
+                   is_given ? "raise --redis-maxmemory" : "enlarge the volume"),
+      1000);
+}
+
+// The node that serves makes room for the writes of this one, if there is any key to evict.
+void Evictor::StandBy() {
+  has_work_ = is_behind_ = false;
+  lowest_excess_bytes_ = UINT64_MAX;
+  can_make_room_ = ExcessBytes() == 0;
+  for (int database = 0; database < kDatabases; ++database) {
+    const KeyCounts::Count& count = table_->committed_counts().Of(database);
+    can_make_room_ |= (IsVolatile() ? count.expiring : count.keys) > 0;
+  }
+}
+
+// Suppose that the node starts with a much lower limit. Writes then go on, as long as the excess shrinks.
+void Evictor::Evict(Write write) {
+  if (ExcessBytes() > 0) {
+    for (size_t visits = options_.visits_max; candidates_.empty() && visits > 0;) {
+      Walk(&visits);
+      if (HasGivenUp()) break;
+    }
+    std::vector<Operation> evictions = TakeCandidates();
+    const auto has_value = [](const Operation& eviction) { return !eviction.is_rewrite; };
+    const auto keys = static_cast<uint64_t>(std::ranges::count_if(evictions, has_value));
+    if (!evictions.empty() && write(std::move(evictions)).ok()) {
+      evicted_keys_ += keys;
+      NoteProgress();
+    }
+  }
+  const uint64_t excess_bytes = ExcessBytes();
+  if (excess_bytes == 0) NoteProgress();
+  lowest_excess_bytes_ = std::min(lowest_excess_bytes_, excess_bytes);
+  can_make_room_ = !HasGivenUp();
+  has_work_ = can_make_room_ && excess_bytes > 0;
+  is_behind_ = has_work_ && excess_bytes - lowest_excess_bytes_ > *Limit() / kToleratedPartOfLimit;
+}
+
+bool Evictor::TakesAnyKey() const {
+  return fruitless_laps_ >= kChoosyLapsMax;
+}
+
+// The walk still goes on in each group, because a client may give a key an expiry.
+bool Evictor::HasGivenUp() const {
+  return fruitless_laps_ > kChoosyLapsMax && candidates_.empty();
+}
+
+// A lap that takes any key has no sample, so the evictor starts over.
+void Evictor::NoteProgress() {
+  if (TakesAnyKey()) {
+    lap_ = {};
+    candidates_.clear();
+  }
+  fruitless_laps_ = 0;
+}
+
+// The store has the time of a key's latest write. An expired value may still wait for its removal.
+std::optional<uint64_t> Evictor::RankOf(absl::string_view key, const RecordView& record) const {
+  if (!record.kind || !IsInDatabase(key) || (IsVolatile() && record.expires_unix_ms == 0))
+    return std::nullopt;
+  if (!record.IsVisible(group_->unix_ms)) return 0;
+  if (recent_reads_ == nullptr) return record.expires_unix_ms;
+  return std::max(ArrivalUnixMsOf(record), recent_reads_->LatestUnixMs(HashOfKey(key)));
+}
+
+// Stops at the end of the lap. Damage ends the lap, too.
+void Evictor::Walk(size_t* visits) {
+  constexpr size_t kBytesForAVisit = 2048;
+  constexpr size_t kVisitsForALookup = 4;
+  const StoreReader& store = *table_->store();
+  const std::unique_ptr<Cursor> cursor = IsVolatile()
+                                             ? store.Scan(Space::kExpiries, lap_.position, "")
+                                             : store.Scan(Space::kData, lap_.position, kElementKeyPrefix);
+  for (; cursor->Valid() && *visits > 0; cursor->Next()) {
+    size_t bytes = cursor->key().size() + cursor->value().size();
+    if (!IsVolatile()) {
+      Visit(cursor->key(), cursor->value());
+    } else if (const absl::StatusOr<ExpiryKey> entry = DecodeExpiryKey(cursor->key());
+               entry.ok() && IsInDatabase(entry->key)) {
+      const std::string record = store.Get(Space::kData, entry->key).value_or(std::nullopt).value_or("");
+      Visit(entry->key, record);
+      bytes += kVisitsForALookup * kBytesForAVisit + record.size();
+    }
+    table_->NoteProgress(StepsForARecord(bytes));
+    *visits -= std::min(*visits, 1 + bytes / kBytesForAVisit);
+  }
+  std::ranges::sort(candidates_, std::greater());
+  candidates_.erase(std::unique(candidates_.begin(), candidates_.end()), candidates_.end());
+  if (!cursor->Valid()) return EndLap();
+  lap_.position = std::string(cursor->key());
+}
+
+// Keeps a reservoir sample (J. S. Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
+void Evictor::Visit(absl::string_view key, absl::string_view record) {
+  const absl::StatusOr<RecordView> view = ParseRecord(record);
+  const std::optional<uint64_t> rank = view.ok() ? RankOf(key, *view) : std::nullopt;
+  if (!rank) return;
+  if (TakesAnyKey() || rank <= lap_.rank_max) {
+    candidates_.emplace_back(*rank, key);
+  } else if (++lap_.ranks <= kSampledRanksMax) {
+    lap_.sample.push_back(*rank);
+  } else if (const uint64_t index = SplitMix64(&random_) % lap_.ranks; index < kSampledRanksMax) {
+    lap_.sample[index] = *rank;
+  }
+}
+
+void Evictor::EndLap() {
+  std::vector<uint64_t> sample = std::exchange(lap_, {}).sample;
+  std::ranges::sort(sample);
+  if (!sample.empty()) lap_.rank_max = sample[sample.size() / kKeysForACandidate];
+  fruitless_laps_ = std::min(fruitless_laps_ + 1, kChoosyLapsMax + 1);
+}
+
+// A candidate stays if a client has used it since the walk. It also stays if it has arrived ahead of the
+// writes that it depends on, because the eviction would end those unseen.
+std::vector<Operation> Evictor::TakeCandidates() {
+  std::vector<Operation> evictions;
+  uint64_t freed_bytes = 0;
+  uint64_t read_bytes = 0;
+  while (!candidates_.empty() && freed_bytes < ExcessBytes() && read_bytes < kEvictedBytesMax &&
+         evictions.size() < kOperationsMax) {
+    auto [found_rank, key] = std::move(candidates_.back());
+    candidates_.pop_back();
+    const absl::string_view bytes = table_->RecordOf(key).value_or("");
+    read_bytes += key.size() + bytes.size();
+    const absl::StatusOr<RecordView> record = ParseRecord(bytes);
+    const std::optional<uint64_t> rank = record.ok() ? RankOf(key, *record) : std::nullopt;
+    if (!rank || (*rank > found_rank && !TakesAnyKey())) continue;
+    const absl::StatusOr<const Version*> version = table_->Find(key);
+    if (!version.ok() || !IsWithin(data_->version_vector(), **version)) continue;
+    freed_bytes += LiveBytesAt(key, *record);
+    const bool has_value = table_->HasValue(key, group_->unix_ms).value_or(false);
+    evictions.emplace_back(std::move(key), action::RemoveExpired{.is_eviction = true}).is_rewrite =
+        !has_value;
+  }
+  return evictions;
+}
+
+uint64_t Evictor::LiveBytesAt(const std::string& key, const RecordView& record) {
+  const uint64_t bytes = LiveBytesOf(key.size(), record.value.size());
+  if (!IsCollection(*record.kind)) return bytes;
+  return bytes + table_->collections()->Find(key, *record.kind)->state.indexed_bytes;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,168 @@
+#include "services/kv/core/replication/evictor.h"
+
+#include <gtest/gtest.h>
+
+#include <map>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
+#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/value/databases.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Only A has a limit, once a test gives it one. All keys have four bytes, and all values 32.
+class EvictorTest : public testing::ReplicaTest {
+ protected:
+  static constexpr testing::NodeIndex kA = 0, kB = 1;
+  static constexpr uint64_t kKeyBytes = LiveBytesOf(4, 32);
+  static constexpr uint64_t kHourMs = 3'600'000;
+
+  explicit EvictorTest(EvictionOptions options = {.policy = EvictionPolicy::kAllKeysLru, .visits_max = 20})
+      : ReplicaTest({.eviction = options, .wall_ms = 1'000'000}) {}
+
+  absl::Status Write(testing::NodeIndex node, std::string key, Action action) {
+    Proposal proposal;
+    proposal.operations.emplace_back(std::move(key), std::move(action));
+    cluster_.Advance(1);
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    return recorder_.last_reply.status();
+  }
+  absl::Status Put(std::string key, Expiry expiry = {}) {
+    return Write(kA, std::move(key), testing::PutText(std::string(32, 'v'), expiry));
+  }
+  void Fill(char prefix, int count, Expiry expiry = {}) {
+    for (int i = 0; i < count; ++i) ASSERT_TRUE(Put(KeyOf(prefix, i), expiry).ok());
+  }
+  static std::string KeyOf(char prefix, int number) {
+    return absl::StrCat(std::string(1, prefix), 100 + number);
+  }
+  void LimitA(uint64_t bytes) {
+    cluster_.Run(kA, [&](Replica* replica) { replica->SetCapacityBytes(bytes / 2 * 5); });
+    cluster_.Run(kA, [](Replica*) {});
+    cluster_.RunUntilIdle(kA);
+    EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+  }
+  std::map<std::string, std::string> ValuesAt(testing::NodeIndex node) const {
+    std::map<std::string, std::string> values;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
+      if (IsClientKey(key)) values[key] = version.value->bytes;
+    }
+    return values;
+  }
+  // Returns the number of keys at A by their first letter.
+  using Counts = std::map<char, int>;
+  Counts Count() const {
+    Counts counts;
+    for (const auto& [key, value] : ValuesAt(kA)) ++counts[key[0]];
+    return counts;
+  }
+};
+
+// The popular keys come first in the store, and are the oldest.
+TEST_F(EvictorTest, SparesTheKeysThatClientsRead) {
+  Fill('a', 100);
+  Fill('b', 100);
+  for (int i = 0; i < 100; ++i)
+    cluster_.replica(kA).evictor().recent_reads()->Note(HashOfKey(KeyOf('a', i)), 2'000'000);
+  LimitA(160 * kKeyBytes);
+  EXPECT_GE(Count()['a'], 97) << "a few keys share their slots";
+  EXPECT_EQ(ValuesAt(kA).size(), 160u);
+  EXPECT_EQ(cluster_.replica(kA).evictor().evicted_keys(), 40u);
+}
+
+TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
+  MapChange change;
+  for (int i = 0; i < 100; ++i) change.fields.push_back({KeyOf('f', i), Value{Value::Kind::kText, "v"}});
+  ASSERT_TRUE(Write(kA, "hash", action::ChangeFields{change}).ok());
+  Fill('k', 50);
+  LimitA(60 * kKeyBytes);
+  EXPECT_EQ(Count(), (Counts{{'k', 50}}));
+}
+
+TEST_F(EvictorTest, NeverTakesTheRecordsOfTheRedisPort) {
+  ASSERT_TRUE(Put(kScriptsKey).ok());
+  Fill('k', 3);
+  LimitA(2);
+  EXPECT_EQ(Count(), (Counts{{'@', 1}}));
+}
+
+TEST_F(EvictorTest, BothNodesAnnounceAnEviction) {
+  Fill('k', 1);
+  Settle();
+  for (const auto node : {kA, kB})
+    cluster_.Run(node, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+  LimitA(2);
+  Settle();
+  EXPECT_EQ(recorder_.key_events, testing::Recorder::KeyEvents(2, {"k100", KeyEvent::Kind::kEvicted}));
+}
+
+TEST_F(EvictorTest, AConcurrentPutSurvivesALaterEviction) {
+  Fill('k', 2);
+  Settle();
+  ASSERT_TRUE(Write(kB, "k100", testing::PutText("new")).ok());
+  for (int i = 0; i < 20; ++i) ASSERT_TRUE(Put("late").ok());
+  LimitA(2);
+  ASSERT_TRUE(ValuesAt(kA).empty());
+  LimitA(100 * kKeyBytes);
+  Settle();
+  for (const auto node : {kA, kB}) {
+    EXPECT_EQ(ValuesAt(node), (std::map<std::string, std::string>{{"k100", "new"}}));
+    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+  }
+}
+
+TEST_F(EvictorTest, AnUnconfirmedEvictionIsUndone) {
+  Fill('k', 5);
+  Settle();
+  cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  LimitA(2 * kKeyBytes);
+  LimitA(100 * kKeyBytes);
+  cluster_.Run(kA, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 3u); });
+  EXPECT_EQ(Count(), (Counts{{'k', 5}}));
+  EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+}
+
+class VolatileTtlTest : public EvictorTest {
+ protected:
+  VolatileTtlTest() : EvictorTest({.policy = EvictionPolicy::kVolatileTtl, .visits_max = 20}) {}
+};
+
+TEST_F(VolatileTtlTest, TakesTheKeysThatExpireFirst) {
+  Fill('a', 30, Expiry::After(2 * kHourMs));
+  Fill('b', 30, Expiry::After(kHourMs));
+  Fill('c', 30);
+  LimitA(70 * kKeyBytes);
+  EXPECT_EQ(Count(), (Counts{{'a', 30}, {'b', 10}, {'c', 30}}));
+}
+
+TEST_F(VolatileTtlTest, RejectsNewDataUntilAKeyCanGo) {
+  Fill('a', 3);
+  Fill('b', 3, Expiry::After(kHourMs));
+  LimitA(2 * kKeyBytes);
+  EXPECT_EQ(Count(), (Counts{{'a', 3}}));
+  EXPECT_EQ(ErrorReason(Put("more")), "MAXMEMORY_REACHED");
+  EXPECT_TRUE(Write(kA, "a100", action::Expire{{Expiry::After(kHourMs)}}).ok());
+  EXPECT_TRUE(Put("more").ok());
+  EXPECT_EQ(Count(), (Counts{{'a', 2}, {'m', 1}}));
+}
+
+class NoEvictionTest : public EvictorTest {
+ protected:
+  NoEvictionTest() : EvictorTest({.live_bytes_max = 2 * kKeyBytes}) {}
+};
+
+TEST_F(NoEvictionTest, RejectsNewDataUntilAKeyIsDeleted) {
+  Fill('k', 3, Expiry::After(kHourMs));
+  EXPECT_EQ(ErrorReason(Put("more")), "MAXMEMORY_REACHED");
+  EXPECT_TRUE(Write(kA, "k100", action::Delete()).ok());
+  EXPECT_TRUE(Put("more").ok());
+  EXPECT_EQ(cluster_.replica(kA).evictor().recent_reads(), nullptr);
+}
+
+}  // namespace
+}  // namespace lamppost::kv
