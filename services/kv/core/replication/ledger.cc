@@ -218,7 +218,7 @@ std::vector<absl::string_view> Ledger::EndedWritesAfter(absl::string_view key, u
 }
 
 // The index lacks the EndedWrites of this group. A successor may even come with the message that leads to
-// them.
+// them. So may the end of an element that is still live, if a full Sync drops it.
 void Ledger::OnElementEnding(const std::string& stored_key, const Version& version,
                              const Version* successor) {
   if (successor != nullptr) {
@@ -226,7 +226,10 @@ void Ledger::OnElementEnding(const std::string& stored_key, const Version& versi
     return;
   }
   const uint64_t oldest_counter = version.amendments.empty() ? version.timestamp.counter : 0;
+  const std::optional<ElementKey> element = ParseElementKey(stored_key);
+  if (!element) return;
   if (table_->HasChangedSystemKeys() || !table_->version_vector().Covers(version.timestamp) ||
+      ShownValue(version, table_->collections()->Find(element->key, element->kind)->state.cutoff) ||
       !EndedWritesAfter(OwnerOf(stored_key), oldest_counter).empty())
     ending_.push_back({stored_key, version, std::nullopt});
 }

@@ -17,6 +17,8 @@ namespace {
 // The number of keys that one message of a full Sync may delete. If there are more, the sender repeats the
 // message for the rest.
 constexpr size_t kDropsMax = 10000;
+// The ledger keeps dropped elements in memory until the end of the group, so a large one counts as several.
+constexpr size_t kBytesForADrop = 4096;
 
 Arrival::Way WayOf(const SyncMessage& message) {
   if (message.full) return Arrival::Way::kFull;
@@ -246,8 +248,10 @@ absl::StatusOr<size_t> Merger::DropUnsent(const SyncMessage& message) {
     if (!held.ok()) return held.status();
     if (!*held || !message.to.Covers(**held)) return absl::OkStatus();
     // The sender may have swept the element before it knew that the ledger has to keep it.
-    if (const Version* const element = IsElementKey(key) ? table_->Find(key).value_or(nullptr) : nullptr)
+    if (const Version* const element = IsElementKey(key) ? table_->Find(key).value_or(nullptr) : nullptr) {
       table_->NoteSwept(key, *element);
+      if (element->value) dropped += element->value->bytes.size() / kBytesForADrop;
+    }
     ++dropped;
     group_->changes_state = true;
     return table_->Drop(key);
