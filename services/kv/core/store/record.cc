@@ -14,7 +14,7 @@ namespace {
 
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
-constexpr uint8_t kHasLiveBytes = 0x02;
+constexpr uint8_t kHasSizes = 0x02;  // Otherwise they are 0, as in the snapshots of older releases.
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
@@ -158,18 +158,21 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutBigEndian64(node.birth, &out);
   const bool has_hidden_hash = data.hidden_hash != ContentHash();
   const bool has_key_gc_watermark = data.key_gc_watermark != data.gc_watermark;
+  const bool has_sizes = data.live_bytes != 0 || data.key_tombstones != 0;
   out.push_back(static_cast<char>(
       (node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0) |
       (has_hidden_hash ? kHasHiddenHash : 0) | (node.cluster_id.value != 0 ? kHasClusterId : 0) |
       (node.cluster_id.is_final ? kClusterIdIsFinal : 0) | (has_key_gc_watermark ? kHasKeyGcWatermark : 0) |
-      (data.live_bytes != 0 ? kHasLiveBytes : 0)));
+      (has_sizes ? kHasSizes : 0)));
   if (node.cluster_id.value != 0) PutBigEndian64(node.cluster_id.value, &out);
   if (has_key_gc_watermark) PutVersionVector(data.key_gc_watermark, &out);
-  if (data.live_bytes != 0) PutVarint(data.live_bytes, &out);
+  if (has_sizes) {
+    PutVarint(data.live_bytes, &out);
+    PutVarint(data.key_tombstones, &out);
+  }
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
-  for (const uint64_t number :
-       {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones, data.key_tombstones})
+  for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
     PutVarint(number, &out);
   if (data.redis_writes.empty()) return out;
   PutVersionVector(data.redis_writes, &out);
@@ -203,11 +206,13 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
     return DamagedRecord("state");
   state.key_gc_watermark =
       (flags & kHasKeyGcWatermark) != 0 ? GetVersionVector(&decoder) : state.gc_watermark;
-  if (flags & kHasLiveBytes) state.live_bytes = decoder.Varint();
+  if (flags & kHasSizes) {
+    state.live_bytes = decoder.Varint();
+    state.key_tombstones = decoder.Varint();
+  }
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
-  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones,
-                           &state.key_tombstones})
+  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done()) {
     state.redis_writes = GetVersionVector(&decoder);
