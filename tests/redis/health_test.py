@@ -258,7 +258,7 @@ class FullDiskTest(HealthTest):
         wait_for("the space to come back", lambda: shutil.disk_usage(a.data).used < 6 * MIB)
         self.await_room(a)
         self.assertIn("stops waiting for B", a.log())
-        self.assertIn("A has stopped waiting for B", a.cli("health", exit_codes=(8,)))
+        self.assertIn("B is absent, and A has stopped waiting for it", a.cli("health", exit_codes=(8,)))
         b.start()
         wait_until_converged([a, b])
         self.assertCountEqual(b.call("KEYS", "*"), [b"kept", b"new"])

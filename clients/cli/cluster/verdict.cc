@@ -155,9 +155,9 @@ class FindingSearch {
     ForEachAnswer(&FindingSearch::FindImpairment);
     ForEachAnswer(&FindingSearch::FindTooManyMembers);
     FindRejections();
+    FindGivenUpMembers();
     FindLostMembers();
     FindCuts();
-    FindGivenUpMembers();
     FindStrangers();
     ForEachAnswer(&FindingSearch::FindStart);
     FindDifferences();
@@ -232,6 +232,17 @@ class FindingSearch {
     }
   }
 
+  // The sentence has only the first finding, so this one also names its cause.
+  void FindGivenUpMembers() {
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (!peer->given_up()) continue;
+      Add({absl::StrCat(to, " is absent, and ", from,
+                        " has stopped waiting for it, as its own disk ran short"),
+           absl::StrCat(to,
+                        " gets a full copy when it returns; see 'An absent member' in docs/operations.md.")});
+    }
+  }
+
   void FindLostMembers() {
     NodeNames lost;
     for (const Report& report : cluster_.reports()) {
@@ -276,15 +287,6 @@ class FindingSearch {
       Add({WithVerb(starting, "has just started, and is", "have just started, and are") +
                " not connected yet",
            kWait});
-  }
-
-  void FindGivenUpMembers() {
-    for (const auto& [from, to, peer] : cluster_.reports()) {
-      if (!peer->given_up()) continue;
-      Add({absl::StrCat(from, " has stopped waiting for ", to, ", because its disk ran short"),
-           absl::StrCat(
-               to, " will get a full copy when it returns; see 'An absent member' in docs/operations.md.")});
-    }
   }
 
   // The caller has listed nodes of different clusters, or a node lacks --peers.

@@ -51,9 +51,9 @@ TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
 
 TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
   const Verdict verdict = JudgeCluster({Answer('A', "B", "", absl::StrCat(kLost, "given_up: true"))});
-  EXPECT_EQ(verdict.sentence, "Served, but not safe: B is down or cut off; A serves.");
-  ASSERT_EQ(verdict.findings.size(), 2u);
-  EXPECT_EQ(verdict.findings[1].text, "A has stopped waiting for B, because its disk ran short");
+  EXPECT_EQ(verdict.sentence,
+            "Served, but not safe: B is absent, and A has stopped waiting for it, as its own disk ran short; "
+            "A serves.");
 }
 
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
