@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <functional>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -92,7 +93,7 @@ void Evictor::Evict(Write write) {
     }
     std::vector<Operation> evictions = TakeCandidates();
     const auto has_value = [](const Operation& eviction) { return !eviction.is_rewrite; };
-    const auto keys = static_cast<uint64_t>(std::ranges::count_if(evictions, has_value));
+    const auto keys = static_cast<uint64_t>(absl::c_count_if(evictions, has_value));
     if (!evictions.empty() && write(std::move(evictions)).ok()) {
       evicted_keys_ += keys;
       NoteProgress();
@@ -154,7 +155,7 @@ void Evictor::Walk(size_t* visits) {
     table_->NoteProgress(StepsForARecord(bytes));
     *visits -= std::min(*visits, 1 + bytes / kBytesForAVisit);
   }
-  std::ranges::sort(candidates_, std::greater());
+  absl::c_sort(candidates_, std::greater());
   candidates_.erase(std::unique(candidates_.begin(), candidates_.end()), candidates_.end());
   if (!cursor->Valid()) return EndLap();
   lap_.position = std::string(cursor->key());
@@ -176,7 +177,7 @@ void Evictor::Visit(absl::string_view key, absl::string_view record) {
 
 void Evictor::EndLap() {
   std::vector<uint64_t> sample = std::exchange(lap_, {}).sample;
-  std::ranges::sort(sample);
+  absl::c_sort(sample);
   if (!sample.empty()) lap_.rank_max = sample[sample.size() / kKeysForACandidate];
   fruitless_laps_ = std::min(fruitless_laps_ + 1, kChoosyLapsMax + 1);
 }

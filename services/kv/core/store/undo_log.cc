@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "services/common/check.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/element.h"
@@ -209,7 +210,7 @@ absl::StatusOr<size_t> UndoLog::BeginUndo(const StoreReader& store, uint64_t cou
   absl::StatusOr<std::deque<PlannedStep>> steps = Plan(store, counter, on_read);
   if (!steps.ok()) return steps.status();
   const auto keys = static_cast<size_t>(
-      std::ranges::count_if(*steps, [](const PlannedStep& step) { return IsClientKey(step.key); }));
+      absl::c_count_if(*steps, [](const PlannedStep& step) { return IsClientKey(step.key); }));
   if (steps->empty()) {
     Confirm(UINT64_MAX);
   } else {
