@@ -86,6 +86,8 @@ sim::MutationTable FailoverMutations() {
       {"late-echo-counts", {"serves"}},
       {"busy-peer-is-absent", {"linearizable"}},
       {"dropped-replica-claims", {"linearizable", "steady"}},
+      {"final-eviction", {"linearizable"}},
+      {"crash-ends-undo", {"linearizable", "whole"}},
       {"ended-elements-vanish", {"oracle"}},
       {"losing-elements-vanish", {"oracle"}},
       {"overwritten-elements-vanish", {"oracle"}},

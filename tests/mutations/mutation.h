@@ -171,6 +171,8 @@ enum class Mutation {
   kGivesUpWithoutClaim,
   kBusyPeerIsAbsent,
   kDroppedReplicaClaims,
+  kFinalEviction,
+  kCrashEndsUndo,
   kEndedElementsVanish,
   kLosingElementsVanish,
   kOverwrittenElementsVanish,
