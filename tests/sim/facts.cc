@@ -159,6 +159,11 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
     if (node && !this->node(*node).replica().state().gc_watermark.Covers(*it)) continue;
     const Write* const deletion = Find(*it);
     if (deletion == nullptr || deletion->number <= write->number || Outlives(version, key, *it)) continue;
+    // A node that has given up its peers may have had the only copy of the deletion.
+    const auto has_taken_it = [&](const history::DiskLoss& loss) {
+      return loss.at_us >= deletion->at_us && !loss.kept.Covers(*it);
+    };
+    if (early_drops_.contains(key) && absl::c_any_of(losses(), has_taken_it)) continue;
     if (WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version)) return deletion;
   }
   return nullptr;
@@ -171,13 +176,14 @@ bool Facts::Outlives(const Timestamp& write, const std::string& key, const Times
          });
 }
 
-bool Facts::IsRevived(const std::string& key) const {
+bool Facts::OutlivesAny(const Timestamp& write, const std::string& key) const {
   const auto [first, end] = early_drops_.equal_range(key);
-  return revived_.contains(key) || std::any_of(first, end, [&](const auto& drop) {
-           return absl::c_any_of(changes_.at(key), [&](const Write* write) {
-             return Outlives(write->timestamp, key, drop.second.version);
-           });
-         });
+  return std::any_of(first, end, [&](const auto& drop) { return Outlives(write, key, drop.second.version); });
+}
+
+bool Facts::IsRevived(const std::string& key) const {
+  const auto outlives = [&](const Write* write) { return OutlivesAny(write->timestamp, key); };
+  return revived_.contains(key) || (early_drops_.contains(key) && absl::c_any_of(changes_.at(key), outlives));
 }
 
 bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const {

@@ -441,7 +441,7 @@ history::History World::TakeHistory() {
     return facts_.IsRotten(key) || facts_.IsRevived(key);
   };
   history_.disk_losses = facts_.losses();
-  // For the clients, an eviction is the deletion of another client, which has got no reply.
+  // For the clients, an eviction is an EXPIRE of another client, which deletes the key and has got no reply.
   for (const auto& [key, writes] : facts_.changes()) {
     for (const Write* write : writes) {
       if (!write->is_eviction) continue;
@@ -452,7 +452,9 @@ history::History World::TakeHistory() {
       deletion.node = NodeId(write->coordinator);
       deletion.start_us = write->at_us;
       deletion.end_us = scheduler_.now_us();
-      deletion.items.emplace_back().key = key;
+      history::Item& item = deletion.items.emplace_back();
+      item.key = key;
+      item.amendment = history::Amendment::kExpiry;
     }
   }
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {

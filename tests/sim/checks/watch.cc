@@ -136,6 +136,8 @@ void WatchIsComplete::OnEnd() {
       const bool covered = facts().node(node).view().version_vector.Covers(version.timestamp);
       if (!covered || (view_.count(key) > 0 && view_[key] == version.timestamp)) continue;
       if (version.IsTombstone() && with_value_.count(key) == 0) continue;  // Never reported with a value.
+      // The write has lost at a third member that still had the tombstone. No watch reports the later repair.
+      if (facts().size() > 2 && facts().OutlivesAny(version.timestamp, key)) continue;
       Violated(absl::StrCat("the watch has not reported ", ToString(version.timestamp), " of ", key,
                             ", which node ", NodeId(node), " holds at the end"));
     }
