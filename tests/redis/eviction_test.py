@@ -10,12 +10,12 @@ import re
 
 from tests.redis.health_test import LIBC, enter_mount_namespace
 from tests.redis.resp import NULL_ARRAY
-from tests.redis.servers import Redis, RedisNode, ServerTest, logs_after_failure, same_roles, wait_until_in_sync
+from tests.redis.servers import Redis, RedisNode, ServerTest, same_roles, wait_until_in_sync
 from tests.support.nodes import cluster, start, wait_for, wait_until_converged
 
 MIB = 1 << 20
 DISK_BYTES = int(os.environ.get("CACHE_DISK_MB", 100)) * 10**6
-VALUE_BYTES = int(os.environ.get("CACHE_VALUE_BYTES", 10_000))
+VALUE_BYTES = 10_000
 LIMIT, POLICY = "--redis-maxmemory", "--redis-maxmemory-policy"
 
 
@@ -145,7 +145,6 @@ class SmallDiskTest(ServerTest):
     def setUp(self):
         enter_mount_namespace()
         self.nodes = self.enterContext(cluster("AB", POLICY, "allkeys-lru", kind=NodeOnSmallDisk))
-        self.enterContext(logs_after_failure(*self.nodes))
         self.primary = wait_until_in_sync(*self.nodes)
         self.keys = (f"cache:{key * 2654435761 % 2**32:08x}" for key in itertools.count())
 
