@@ -87,7 +87,7 @@ sim::MutationTable FailoverMutations() {
       {"busy-peer-is-absent", {"linearizable"}},
       {"dropped-replica-claims", {"linearizable", "steady"}},
       {"final-eviction", {"linearizable"}},
-      {"crash-ends-undo", {"linearizable", "whole"}},
+      {"crash-ends-undo", {"oracle"}},
       {"ended-elements-vanish", {"oracle"}},
       {"losing-elements-vanish", {"oracle"}},
       {"overwritten-elements-vanish", {"oracle"}},
