@@ -23,7 +23,7 @@ namespace {
 constexpr uint32_t kRecordFormat = 11;
 // Its state only lacks the flags that came later.
 constexpr uint32_t kOlderRecordFormat = 9;
-static_assert(kFormatVersion == 11, "a new format of the store may need a new kRecordFormat");
+static_assert(kFormatVersion == 12, "a new format of the store may need a new kRecordFormat");
 
 }  // namespace
 

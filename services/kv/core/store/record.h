@@ -22,7 +22,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 11;
+constexpr uint32_t kFormatVersion = 12;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
