@@ -708,6 +708,8 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   if (!index || replica_->peers()[*index].report().fence == 0) return std::nullopt;
+  // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
+  if (replica_->IsUndoing()) return std::nullopt;
   sent_ = {*index,
            {.sender = replica_->me(),
             .cluster = replica_->options().cluster,

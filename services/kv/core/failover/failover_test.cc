@@ -20,7 +20,7 @@ constexpr FailoverOptions kTimes;
 class FailoverTest : public ::testing::Test {
  protected:
   explicit FailoverTest(const std::vector<std::string>& node_ids = {"A", "B"})
-      : cluster_(testing::FullMesh(node_ids), {}, &recorder_) {
+      : cluster_(testing::FullMesh(node_ids), {.undo_group_bytes = 0}, &recorder_) {
     for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
       cluster_.Run(node, [](Replica* replica) { replica->SetFence(1); });
@@ -219,6 +219,27 @@ TEST_F(FailoverTest, ClaimOfTheInSyncReplicaUndoesTheUnconfirmedWrite) {
   Step(ClaimOf(OriginOf(kB)));
   EXPECT_EQ(a_->status().undone_keys, 1u);
   EXPECT_EQ(a_->status().primary, "B");
+}
+
+// Suppose that B restarts. Without a witness, it would wait for the vote of a peer that it hears.
+TEST_F(FailoverTest, NodeIsSilentWhileAFullDiskStallsItsUndo) {
+  WriteAsPrimary();
+  Proposal proposal;
+  proposal.operations.push_back({"y", action::Put{{Value::Kind::kText, "unconfirmed"}}});
+  proposal.is_undoable = true;
+  cluster_.Run(kA, [&](Replica* replica) {
+    replica->Propose(proposal);
+    replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kNothing);
+  });
+  cluster_.Advance(kTimes.heartbeat_ms());
+  Step(ClaimOf(OriginOf(kB)));
+  ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+  EXPECT_FALSE(a_->TakeHeartbeat());
+
+  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  cluster_.Advance(kTimes.heartbeat_ms());
+  Step(ClaimOf(OriginOf(kB)));
+  EXPECT_TRUE(a_->TakeHeartbeat());
 }
 
 // The write may have been acknowledged, and B may have started from a backup.
