@@ -236,8 +236,7 @@ class FindingSearch {
   void FindGivenUpMembers() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (!peer->given_up()) continue;
-      Add({absl::StrCat(to, " is absent, and ", from,
-                        " has stopped waiting for it, as its own disk ran short"),
+      Add({absl::StrCat(to, " is absent, and ", from, " has stopped waiting for it, to make room"),
            absl::StrCat(to,
                         " gets a full copy when it returns; see 'An absent member' in docs/operations.md.")});
     }

@@ -52,7 +52,7 @@ TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
 TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
   const Verdict verdict = JudgeCluster({Answer('A', "B", "", absl::StrCat(kLost, "given_up: true"))});
   EXPECT_EQ(verdict.sentence,
-            "Served, but not safe: B is absent, and A has stopped waiting for it, as its own disk ran short; "
+            "Served, but not safe: B is absent, and A has stopped waiting for it, to make room; "
             "A serves.");
 }
 

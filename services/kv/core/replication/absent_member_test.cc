@@ -57,6 +57,11 @@ class AbsentMemberTest : public testing::ReplicaTest {
   void SetDiskShort(testing::NodeIndex node, bool is_short = true) {
     cluster_.Run(node, [&](Replica* replica) { replica->SetDiskShort(is_short); });
   }
+  void SetDiskFull(testing::NodeIndex node) {
+    cluster_.Run(node, [](Replica* replica) {
+      replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kDeletions);
+    });
+  }
   void SetAuthority(testing::NodeIndex node, Authority authority) {
     cluster_.Run(node, [&](Replica* replica) { replica->SetAuthority(authority); });
   }
@@ -222,70 +227,95 @@ TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten)
   EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
 }
 
-// B writes keys that A deletes and forgets. The parameters: whether B gives A up, too, and whose messages
-// arrive first.
-class ReturnTest : public AbsentMemberTest,
-                   public ::testing::WithParamInterface<std::tuple<bool, testing::NodeIndex>> {};
+// One node writes keys that the other one deletes and forgets. The parameters: whether the writer gives the
+// deleter up, too, and whether the writer's messages arrive first. Of two full Syncs, that of A comes first.
+class ReturnTest : public AbsentMemberTest, public ::testing::WithParamInterface<std::tuple<bool, bool>> {};
 
 TEST_P(ReturnTest, TheWritesOfTheMemberSurviveOrAreInTheLedgerAndNothingElseReturns) {
-  const auto [is_mutual, first] = GetParam();
-  for (const char* key : {"untouched", "put", "of B"}) Put(kA, key, "old");
-  Put(kA, "session", "alice", kHourMs);
-  Put(kA, "counter", "10");
-  Write(kB, "own counter", action::Increment{1});
-  PutField(kA, "hash", "old", "1");
+  const auto [is_mutual, is_writer_first] = GetParam();
+  const testing::NodeIndex writer = is_writer_first ? kA : kB;
+  const testing::NodeIndex deleter = is_writer_first ? kB : kA;
+  for (const char* key : {"untouched", "put", "of writer"}) Put(deleter, key, "old");
+  Put(deleter, "session", "alice", kHourMs);
+  Put(deleter, "counter", "10");
+  Write(writer, "own counter", action::Increment{1});
+  PutField(deleter, "hash", "old", "1");
   Settle();
   Cut();
-  Put(kB, "put", "new");
-  Put(kB, "created", "new");
-  Expire(kB, "session", 2 * kHourMs);
-  Write(kB, "counter", action::Increment{5});
-  Write(kB, "own counter", action::Increment{5});
-  PutField(kB, "hash", "new", "2");
-  PutField(kB, "both", "of B", "3");
-  Delete(kB, "of B");
-  for (const char* key : {"untouched", "put", "session", "counter", "own counter", "hash"}) Delete(kA, key);
-  for (int i = 0; i < 100; ++i) Delete(kA, "later");
-  SetDiskShort(kA);
-  SetDiskShort(kB, is_mutual);
+  Put(writer, "put", "new");
+  Put(writer, "created", "new");
+  Expire(writer, "session", 2 * kHourMs);
+  Write(writer, "counter", action::Increment{5});
+  Write(writer, "own counter", action::Increment{5});
+  PutField(writer, "hash", "new", "2");
+  PutField(writer, "both", "of writer", "3");
+  Delete(writer, "of writer");
+  for (const char* key : {"untouched", "put", "session", "counter", "own counter", "hash"})
+    Delete(deleter, key);
+  for (int i = 0; i < 100; ++i) Delete(deleter, "later");
+  SetDiskShort(deleter);
+  SetDiskShort(writer, is_mutual);
   Pass(kGiveUpMs);
-  ASSERT_EQ(TombstonesAt(kA), 0u);
-  PutField(kA, "both", "of A", "4");
+  ASSERT_EQ(TombstonesAt(deleter), 0u);
+  PutField(deleter, "both", "of deleter", "4");
   for (const auto node : {kA, kB}) {
     cluster_.Crash(node, testing::Notice::kAtOnce);
     ASSERT_TRUE(cluster_.Start(node).ok());
   }
   Settle();
 
-  const VersionVector writes = cluster_.replica(first).version_vector();
+  const VersionVector writes = cluster_.replica(kA).version_vector();
   Mend();
-  RunUntil([&, first = first] { return writes.IsCoveredBy(cluster_.replica(1 - first).version_vector()); },
-           [first = first](const testing::Packet& packet) {
-             return packet.to == first && !packet.IsAnswer() &&
-                    !std::get<SyncMessage>(packet.body).IsGreeting();
+  RunUntil([&] { return writes.IsCoveredBy(cluster_.replica(kB).version_vector()); },
+           [](const testing::Packet& packet) {
+             return packet.to == kA && !packet.IsAnswer() && !std::get<SyncMessage>(packet.body).IsGreeting();
            });
-  EXPECT_EQ(
-      Rejoin(),
-      (Values{{"put", "new"}, {"created", "new"}, {"counter", "5"}, {"hash.new", "2"}, {"both.of A", "4"}}));
-  EXPECT_EQ(Losers(), (Values{{"own counter", "6"}, {"both.of B", "3"}}));
+  EXPECT_EQ(Rejoin(), (Values{{"put", "new"},
+                              {"created", "new"},
+                              {"counter", "5"},
+                              {"hash.new", "2"},
+                              {"both.of deleter", "4"}}));
+  EXPECT_EQ(Losers(), (Values{{"own counter", "6"}, {"both.of writer", "3"}}));
 }
 
-INSTANTIATE_TEST_SUITE_P(Orders, ReturnTest,
-                         ::testing::Combine(::testing::Bool(), ::testing::Values<testing::NodeIndex>(0, 1)));
+INSTANTIATE_TEST_SUITE_P(Orders, ReturnTest, ::testing::Combine(::testing::Bool(), ::testing::Bool()));
 
-TEST_F(AbsentMemberTest, TwoNodesThatHaveGivenEachOtherUpFinishTheirInterruptedFullSyncs) {
-  Cut();
-  for (const auto node : {kA, kB}) {
-    for (int i = 0; i < 50; ++i) Put(node, absl::StrCat(i, "/", node), "1");
-    Delete(node, "deleted");
-    SetDiskShort(node);
+class MutualAbsenceTest : public AbsentMemberTest {
+ protected:
+  MutualAbsenceTest() {
+    Cut();
+    for (const auto node : {kA, kB}) {
+      for (int i = 0; i < 50; ++i) Put(node, absl::StrCat(i, "/", node), "1");
+      Delete(node, "deleted");
+      SetDiskShort(node);
+    }
+    Pass(kGiveUpMs);
   }
-  Pass(kGiveUpMs);
+
+  bool IsFilling(testing::NodeIndex node) const { return cluster_.replica(node).IsFilling(); }
+};
+
+TEST_F(MutualAbsenceTest, OneNodeAlwaysServesAlthoughCutsInterruptBothFullSyncs) {
+  for (const auto node : {kB, kA}) {
+    Mend();
+    RunUntil([&] { return IsFilling(node); });
+    EXPECT_FALSE(IsFilling(1 - node));
+    Cut();
+    for (const auto writer : {kA, kB}) Put(writer, absl::StrCat("later/", node, "/", writer), "1");
+  }
+  EXPECT_EQ(Rejoin().size(), 104u);
+}
+
+TEST_F(MutualAbsenceTest, ClientsCanDeleteTheKeysThatFitNeitherDisk) {
+  for (const auto node : {kA, kB}) SetDiskFull(node);
   Mend();
-  RunUntil([&] { return cluster_.replica(kA).IsFilling() && cluster_.replica(kB).IsFilling(); });
-  Cut();
-  for (const auto node : {kA, kB}) Put(node, absl::StrCat("later/", node), "1");
-  EXPECT_EQ(Rejoin().size(), 102u);
+  Pass(20'000);
+  ASSERT_FALSE(IsFilling(kA));
+  for (int i = 0; i < 50; ++i) Delete(kA, absl::StrCat(i, "/", kA));
+  Pass(30'000);
+  ASSERT_FALSE(IsFilling(kB));
+  for (int i = 0; i < 50; ++i) Delete(kB, absl::StrCat(i, "/", kB));
+  EXPECT_EQ(Rejoin(), Values());
 }
 
 // The new keys sort before the old ones, which take all of B's room.
@@ -300,15 +330,16 @@ TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   }
   SetDiskShort(kA);
   Pass(kGiveUpMs);
-  cluster_.Run(kB, [](Replica* replica) {
-    replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kDeletions);
-  });
+  SetDiskFull(kB);
   Mend();
   Pass(20'000);
   EXPECT_EQ(StoredAt(kB), (Values{{"other", "1"}}));
   EXPECT_EQ(cluster_.replica(kB).readiness(), Readiness::kFilling);
+  Delete(kA, "other");
+  Pass(30'000);
+  EXPECT_EQ(StoredAt(kB), Values()) << "later deletions arrive, too";
   cluster_.Run(kB, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
-  EXPECT_EQ(Rejoin().size(), 21u);
+  EXPECT_EQ(Rejoin().size(), 20u);
 }
 
 class RetainedTombstoneTest : public AbsentMemberTest {

@@ -9,6 +9,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/random.h"
 #include "services/kv/core/store/progress.h"
+#include "services/kv/core/store/tombstones.h"
 #include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
@@ -18,6 +19,7 @@ namespace {
 
 constexpr size_t kSampledRanksMax = 1024;
 constexpr size_t kKeysForACandidate = 5;
+constexpr uint64_t kTombstonesForAKeyMax = 10;
 // The first lap may only sample, and the second one may meet only keys that have just been used. After the
 // third one, the ranks no longer count.
 constexpr int kChoosyLapsMax = 3;
@@ -57,6 +59,13 @@ std::optional<uint64_t> Evictor::Limit() const {
 uint64_t Evictor::ExcessBytes() const {
   const uint64_t live_bytes = data_->state().live_bytes;
   return live_bytes - std::min(live_bytes, Limit().value_or(UINT64_MAX));
+}
+
+// The other policies walk through the index of expiries, which has no tombstones.
+bool Evictor::IsCrowded() const {
+  return options_.policy == EvictionPolicy::kAllKeysLru &&
+         table_->key_tombstones() >
+             std::max(TombstoneCollector::kCrowdingTombstonesMin, kTombstonesForAKeyMax * table_->keys());
 }
 
 // Suppose that the operator has allowed more than the disk's share. The keys that cannot go may then use it.

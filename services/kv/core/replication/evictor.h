@@ -52,6 +52,8 @@ class Evictor {
   bool HasWork() const { return has_work_; }
   // Whether the writes of clients should wait, because the data has outgrown the evictions.
   bool IsBehind() const { return is_behind_; }
+  // Whether the walk passes so many tombstones that the node should not keep them for an absent member.
+  bool IsCrowded() const;
   // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED) if there is too much data, and no key can go.
   absl::Status CheckRoom() const;
 

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/store/tombstones.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 #include "services/kv/core/value/databases.h"
@@ -82,6 +83,25 @@ TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
   Fill('k', 50);
   LimitA(60 * kKeyBytes);
   EXPECT_EQ(Count(), (Counts{{'k', 50}}));
+}
+
+TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
+  Settle();
+  cluster_.Crash(kB, testing::Notice::kAtOnce);
+  LimitA(10 * kKeyBytes);
+  const Replica& a = cluster_.replica(kA);
+  for (int round = 0; a.data_state().tombstones <= TombstoneCollector::kCrowdingTombstonesMin; ++round) {
+    EXPECT_FALSE(a.peers()[0].is_given_up());
+    Proposal proposal;
+    for (int i = 0; i < 500; ++i)
+      proposal.operations.emplace_back(absl::StrCat(round, "/", i), testing::PutText("v"));
+    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Advance(a.options().absence_ms);
+    cluster_.RunUntilIdle(kA);
+  }
+  cluster_.Advance(a.options().absence_ms);
+  cluster_.RunUntilIdle(kA);
+  EXPECT_EQ(a.data_state().tombstones, 0u);
 }
 
 TEST_F(EvictorTest, NeverTakesTheRecordsOfTheRedisPort) {

@@ -709,26 +709,26 @@ void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit vis
 // | the node has no authority                 | is awaited    | the peer may have extended what expires   |
 // | the peer is not absent                    | is awaited    | each collection would need a further copy |
 // | the peer is given up                      | stays so      | it needs a full Sync anyway               |
-// | a short disk, and absent for `absence_ms` | is given up   |                                           |
+// | lacks room, and absent for `absence_ms`   | is given up   |                                           |
 // | otherwise                                 | is awaited    |                                           |
 //
 // An absence begins when this node notices it, so that a pause of this node does not count.
-bool Membership::ReviewAbsences(Authority authority, bool is_disk_short) {
+bool Membership::ReviewAbsences(Authority authority, bool lacks_room) {
   bool waits_again = false;
   for (Peer& peer : peers_) {
     const bool is_absent =
         !peer.is_retired() && !IsAnswering(peer) && peer.follower_state() == FollowerState::kOut;
     const uint64_t since_ms = std::max(peer.absent_since_ms().value_or(group_->now_ms), peer.last_heard_ms());
     peer.set_absent_since_ms(is_absent ? std::make_optional(since_ms) : std::nullopt);
-    const bool is_due = is_disk_short && group_->now_ms - since_ms >= options_.absence_ms;
+    const bool is_due = lacks_room && group_->now_ms - since_ms >= options_.absence_ms;
     const bool gives_up = authority != Authority::kNone && is_absent && (peer.is_given_up() || is_due);
     if (gives_up == peer.is_given_up()) continue;
     peer.set_given_up(gives_up);
     waits_again |= !gives_up;
     if (gives_up) {
       group_->Warn(absl::StrCat("stops waiting for ", peer.name(),
-                                ", which is absent, because the disk runs ",
-                                "short; that member will need a full Sync when it returns"));
+                                ", which is absent, and drops the tombstones and expired values that it has "
+                                "kept for it; that member will need a full Sync when it returns"));
     } else if (!peer.is_retired()) {
       group_->Note(absl::StrCat("waits for ", peer.name(), " again before it cleans up"));
     }

@@ -49,7 +49,7 @@ enum class Removal { kIfAway, kForced };
 // How far a node may clean up without its peers; docs/protocol.md has the rules for absent members.
 enum class Authority {
   kNone,    // It may be cut off from a peer that serves in its place, so it always waits.
-  kShared,  // Its peers may serve, too. It gives up the absent ones if its disk runs short.
+  kShared,  // Its peers may serve, too. It gives up the absent ones if it lacks room.
   kSole,    // No peer can acknowledge a Redis write. So it also removes expired values at once.
 };
 
@@ -167,7 +167,7 @@ class Membership {
   uint64_t StableAmongAwaited() const;
   // Gives up absent peers, or waits for them again. Returns whether it waits for one again. Call it in each
   // group before the clean-up.
-  bool ReviewAbsences(Authority authority, bool is_disk_short);
+  bool ReviewAbsences(Authority authority, bool lacks_room);
   bool HasGivenUpAny() const;
   // Whether a counter may fold the part that ends with this write: its incarnation is finished, all members
   // have the write, and no member has writes of other past incarnations that this node lacks.

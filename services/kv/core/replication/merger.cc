@@ -79,8 +79,8 @@ bool Merger::LacksCollectedTombstones(const SyncMessage& message) const {
 // that were collected here, these entries may include deleted keys. They cannot be skipped, because they may
 // have replaced entries that `to` covers. So the sender has to retry later.
 //
-// Suppose that two nodes have given each other up, and that a cut has interrupted both of their full Syncs.
-// Each then has such entries, and would wait for the other one for ever. So neither waits.
+// Suppose that two nodes have given each other up, and that both have such entries of a third one. Each would
+// wait for the other one for ever. So neither waits.
 bool Merger::MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const {
   if (message.repair_buckets != 0 || data_->gc_watermark().IsCoveredBy(message.to)) return false;
   if (LacksCollectedTombstones(message) && !message.gc_watermark.IsCoveredBy(data_->version_vector()))

@@ -21,6 +21,9 @@
 namespace lamppost::kv {
 namespace {
 
+// Leaves the store time to compact. Each pruning makes the sender read and send all of its data.
+constexpr uint64_t kPruningPauseMs = 10'000;
+
 absl::Status Precondition(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kFailedPrecondition, reason, message);
 }
@@ -214,7 +217,8 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
     collector_.LoadTombstoneAges();
   }
   if (!node_.IsDecided()) DecideIncarnation();
-  if (members_.ReviewAbsences(authority_, is_disk_short_)) horizon_ = HorizonTracker();
+  if (members_.ReviewAbsences(authority_, is_disk_short_ || evictor_.IsCrowded()))
+    horizon_ = HorizonTracker();
   collector_.BeginGroup();
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
@@ -410,6 +414,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
 }
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
+  if (MustSendFullSyncFirst(message)) return Refusal::kBusy;
   const bool lacks_room = (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) ||
                           !node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok();
   const bool prunes = receiver_.IsPruning(message) || (lacks_room && MayPrune(message));
@@ -439,19 +444,33 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   return refusal;
 }
 
+// Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,
+// neither would serve, and no client could delete the keys that do not fit. So the lower id sends first. The
+// message alone would not show when that is done, because the peer resumes from its earlier snapshot.
+bool Replica::MustSendFullSyncFirst(const SyncMessage& message) const {
+  const std::string& sender = message.clock.origin.node_id;
+  if (!message.full || sender < options_.node_id || IsFilling()) return false;
+  VersionVector known = message.to;
+  for (const Peer& peer : peers()) {
+    if (!peer.is_retired() && peer.node_id() == sender) known.RaiseAll(peer.report().version_vector);
+  }
+  return !data_.CappedGcWatermark().IsCoveredBy(known);
+}
+
 // Suppose that a member returns with a disk full of keys that have long been deleted, and that the new keys
 // sort before them. The full Sync would never reach the ranges that make room. So the node *prunes*: it takes
-// only the deletions of the remaining ranges, and then refuses the end, so that the sender begins again.
+// only the deletions of the remaining ranges, and then refuses the end, so that the sender begins again. If
+// the room still does not suffice, later deletions reach the node in the same way.
 bool Replica::MayPrune(const SyncMessage& message) const {
   return message.full && data_.HasCountersOfOthers() && !message.gc_watermark.IsCoveredBy(version_vector()) &&
-         !message.gc_watermark.IsCoveredBy(pruned_watermark_);
+         group_.now_ms >= pruning_due_ms_;
 }
 
 Refusal Replica::FinishPruning(LinkId link, const SyncMessage& message) {
   receiver_.Pruned(link, message, group_.now_ms);
   data_.SetFilling(true);
   if (!message.last) return Refusal::kNone;
-  pruned_watermark_.RaiseAll(message.gc_watermark);
+  pruning_due_ms_ = group_.now_ms + kPruningPauseMs;
   return Refusal::kStorage;
 }
 

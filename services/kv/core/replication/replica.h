@@ -282,6 +282,7 @@ class Replica {
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
+  bool MustSendFullSyncFirst(const SyncMessage& message) const;
   bool MayPrune(const SyncMessage& message) const;
   Refusal FinishPruning(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
@@ -326,7 +327,7 @@ class Replica {
   std::optional<Origin> whole_origin_;  // See RequireWholeEvents.
   Authority authority_ = Authority::kShared;
   bool is_disk_short_ = false;
-  VersionVector pruned_watermark_;  // Of the latest full Sync that has pruned all ranges.
+  uint64_t pruning_due_ms_ = 0;
   uint64_t merges_ = 0;
   uint64_t furthest_frame_ = 0;
   uint64_t floors_due_ms_ = 0;
