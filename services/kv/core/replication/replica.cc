@@ -86,17 +86,20 @@ bool AddsLiveData(const Proposal& proposal) {
          });
 }
 
-// Whether the message brings no values, or fewer bytes than the present values of its keys have.
+// Whether the message brings no new values, or fewer bytes than the present values of its keys have.
 bool MakesRoom(const SyncMessage& message, Table* table) {
+  const auto is_new = [table](const Version& version) {
+    return !table->version_vector().Covers(version.timestamp);
+  };
   size_t added_bytes = 0;
   for (const auto& [key, version] : EntriesOf(message)) {
-    if (version.value && !absl::StartsWith(key, kMemberKeyPrefix))
+    if (version.value && is_new(version) && !absl::StartsWith(key, kMemberKeyPrefix))
       added_bytes += key.size() + version.value->bytes.size();
   }
   if (added_bytes == 0) return true;
   size_t held_bytes = 0;
   for (const KeyedVersion& entry : EntriesOf(message)) {
-    const Version* const held = table->Find(entry.key).value_or(nullptr);
+    const Version* const held = is_new(entry.version) ? table->Find(entry.key).value_or(nullptr) : nullptr;
     if (held != nullptr && held->value) held_bytes += entry.key.size() + held->value->bytes.size();
     if (held_bytes > added_bytes) return true;
   }
