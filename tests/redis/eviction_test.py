@@ -57,13 +57,17 @@ class LimitTest(ServerTest):
             with self.subTest(policy):
                 node = self.start_node(LIMIT, "100kB", POLICY, policy)
                 client = self.connect(node)
+                client.call("RPUSH", "jobs", 1, 2)
                 self.fill(client, "kept:", 10)
                 for command in "SET a 1", "INCR b", "RPUSH c 1":
                     self.assert_error(client.call(*command.split()), "OOM command not allowed when used memory > ")
                 self.assertEqual(node.post("lamppost.kv.v1.KvService/Put", key="d", value={"text": "1"})["code"],
                                  "resource_exhausted")
                 self.assertEqual(node.metric(f'lamppost_kv_redis_limit_failures_total{{option="{LIMIT}"}}'), 3)
-                self.assertEqual(client.pipeline("STRLEN kept:0", "DBSIZE", "PING"), [10_000, 10, "PONG"])
+                self.assertEqual(client.pipeline("STRLEN kept:0", "DBSIZE", "PING"), [10_000, 11, "PONG"])
+                self.assertTrue(node.json("status")["redis"]["maxmemory_reached"])
+                self.assertEqual(client.pipeline("LMOVE jobs active LEFT LEFT", "RENAME kept:1 moved"), [b"1", "OK"])
+                self.assert_error(client.pipeline("MULTI", "DEL missing", "SET a 1", "EXEC")[-1], "OOM ")
                 self.assertEqual(client.call("EVAL", "return redis.call('DEL', 'kept:0')", 0), 1)
                 self.assertEqual(client.call("SET", "a", 1), "OK")
 

@@ -175,10 +175,11 @@ namespace {
 void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
   const bool is_known = policy == "noeviction" || policy == "volatile-ttl" || absl::EndsWith(policy, "-lru");
   const std::string closest = absl::StartsWith(policy, "volatile") ? "volatile-lru" : "allkeys-lru";
-  report->Differs(absl::StrCat("maxmemory-policy ", policy),
-                  absl::StrCat(is_known ? "" : "a node lacks this policy; for the closest one, ",
-                               "start the nodes with --redis-maxmemory ", ExactByteSize(bytes_max),
-                               " --redis-maxmemory-policy ", is_known ? policy : closest));
+  const std::string limit = bytes_max == 0 ? "" : " --redis-maxmemory " + ExactByteSize(bytes_max);
+  report->Differs(
+      absl::StrCat("maxmemory-policy ", policy),
+      absl::StrCat(is_known ? "" : "a node lacks this policy; for the closest one, ", "start the nodes with",
+                   limit, " --redis-maxmemory-policy ", is_known ? policy : closest));
 }
 
 }  // namespace

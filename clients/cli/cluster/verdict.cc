@@ -207,6 +207,9 @@ class FindingSearch {
            "Check its disk and its log, and see 'Damage' in docs/operations.md."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_SHUTTING_DOWN) {
       Add({id + " is stopping", "Start it again afterwards."});
+    } else if (status.redis().maxmemory_reached()) {
+      Add({absl::StrCat("the data of ", id, " has reached its limit, so writes fail with OOM"),
+           "Delete keys, or raise --redis-maxmemory; see 'Eviction' in docs/redis.md."});
     }
   }
 
@@ -390,6 +393,14 @@ class FindingSearch {
     if (!status.set_aside().empty()) {
       warn(id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
            "Check its disk, and run 'lamppost rescue'; see 'Damage' in docs/operations.md.");
+    }
+    const auto has_other_limit = [&redis = status.redis()](const kv::v1::StatusResponse* other) {
+      return other->has_redis() && (other->redis().maxmemory_bytes() != redis.maxmemory_bytes() ||
+                                    other->redis().maxmemory_policy() != redis.maxmemory_policy());
+    };
+    if (status.has_redis() && absl::c_any_of(cluster_.answers(), has_other_limit)) {
+      warn("the nodes limit their data differently, so a fail-over can evict keys or reject writes",
+           "Give all nodes the same --redis-maxmemory and --redis-maxmemory-policy.");
     }
     if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
       warn(absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),

@@ -56,6 +56,17 @@ TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
             "A serves.");
 }
 
+TEST_F(VerdictTest, NamesAReachedLimitOfTheDataAndLimitsThatDiffer) {
+  const auto sentence_with = [&](const std::string& of_a) {
+    return Sentence({Answer('A', "B", in_sync_ + Redis(of_a)), Answer('B', "A", in_sync_)});
+  };
+  EXPECT_EQ(sentence_with("maxmemory_reached: true"),
+            "Served, but not safe: the data of A has reached its limit, so writes fail with OOM; A serves.");
+  for (const char* option : {"maxmemory_bytes: 1", "maxmemory_policy: 'allkeys-lru'"})
+    EXPECT_THAT(sentence_with(option),
+                ::testing::HasSubstr("however, the nodes limit their data differently"));
+}
+
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
   EXPECT_EQ(Sentence({Answer('A', "", "damage: 'bad block'")}),
             "Served, but not safe: the store of A is damaged; A serves.");

@@ -131,6 +131,9 @@ void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
 // failover: null in the mode independent.
 void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
   redis->set_mode(failover == nullptr ? v1::REDIS_MODE_INDEPENDENT : v1::REDIS_MODE_PRIMARY);
+  redis->set_maxmemory_bytes(replica.options().eviction.live_bytes_max);
+  redis->set_maxmemory_policy(NameOf(replica.options().eviction.policy));
+  redis->set_maxmemory_reached(replica.evictor().IsFull());
   for (const Peer& peer : replica.peers()) {
     if (!peer.is_retired() && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
       redis->add_other_mode_members(peer.node_id());

@@ -69,15 +69,17 @@ bool Evictor::IsCrowded() const {
 }
 
 // Suppose that the operator has allowed more than the disk's share. The keys that cannot go may then use it.
-absl::Status Evictor::CheckRoom() const {
-  if (can_make_room_ || ExcessBytes() == 0 || data_->state().live_bytes <= options_.live_bytes_max)
-    return absl::OkStatus();
+bool Evictor::IsFull() const {
+  return !can_make_room_ && ExcessBytes() > 0 && data_->state().live_bytes > options_.live_bytes_max;
+}
+
+absl::Status Evictor::FullError() const {
   const bool is_given = options_.live_bytes_max != 0;
   return MakeRetryableError(
       absl::StatusCode::kResourceExhausted, reasons::kMaxmemoryReached,
       absl::StrCat("command not allowed when used memory > 'maxmemory'. The data exceeds ",
-                   is_given ? options_.live_bytes_max : *Limit(), " bytes, and ", NameOf(options_.policy),
-                   " can evict no key; delete keys, or ",
+                   is_given ? options_.live_bytes_max : *Limit(), " bytes, and the policy ",
+                   NameOf(options_.policy), " lets no key go; delete keys, or ",
                    is_given ? "raise --redis-maxmemory" : "enlarge the volume"),
       1000);
 }

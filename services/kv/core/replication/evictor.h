@@ -54,8 +54,10 @@ class Evictor {
   bool IsBehind() const { return is_behind_; }
   // Whether the walk passes so many tombstones that the node should not keep them for an absent member.
   bool IsCrowded() const;
-  // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED) if there is too much data, and no key can go.
-  absl::Status CheckRoom() const;
+  // Whether there is too much data, and no key can go.
+  bool IsFull() const;
+  // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED). REQUIRES: IsFull().
+  absl::Status FullError() const;
 
   // The size of the live data beyond which keys go or writes fail, if there is one.
   std::optional<uint64_t> Limit() const;

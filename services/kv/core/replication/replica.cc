@@ -86,6 +86,14 @@ bool AddsLiveData(const Proposal& proposal) {
          });
 }
 
+// Suppose that jobs have filled the limit. A worker must still be able to move one to another key.
+bool RemovesLiveData(const Proposal& proposal, Table* table, uint64_t unix_ms) {
+  return absl::c_any_of(proposal.operations, [&](const Operation& operation) {
+    return operation.Is<action::Delete>() &&
+           (IsElementKey(operation.key) || table->HasValue(operation.key, unix_ms).value_or(false));
+  });
+}
+
 // Whether the message brings no new values, or fewer bytes than the present values of its keys have.
 bool MakesRoom(const SyncMessage& message, Table* table) {
   const auto is_new = [table](const Version& version) {
@@ -339,7 +347,9 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   std::optional<absl::Status> refusal = WriteRefusal();
   if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = DeletionRefusal();
   if (refusal) return *refusal;
-  if (absl::Status status = evictor_.CheckRoom(); !status.ok() && AddsLiveData(proposal)) return status;
+  if (evictor_.IsFull() && AddsLiveData(proposal) &&
+      !RemovesLiveData(proposal, data_.table(), group_.unix_ms))
+    return evictor_.FullError();
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(std::move(proposal), std::move(tag));
 }

@@ -288,7 +288,7 @@ void SetSetting(Hub* hub, const Request& request, Reply* reply) {
   if (request.size() != 4 || (!is_number && !IsWord(request, 2, "notify-keyspace-events"))) {
     return reply->Error(
         "ERR CONFIG SET supports only notify-keyspace-events, slowlog-log-slower-than and slowlog-max-len, "
-        "one at a time; use the options of lamppost-kv (docs/redis.md)");
+        "one at a time; use options of lamppost-kv, such as --redis-maxmemory (docs/redis.md)");
   }
   if (is_number) {
     const std::optional<int64_t> number = ParseInteger(request[3]);
