@@ -33,21 +33,13 @@ void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
         &clients_.emplace_back(Client{.home = home, .read_percent = read_percent, .is_probe = true}));
     Plan(&clients_.back(), 1000 * run_->random.Between(0, limit_ms / 2));
   }
-  limit_ms += slow_ms;
-  const auto check = [=, this](uint64_t waited_ms) {
+  // The small window holds one transaction, so each one ahead of the probe needs a slow flush of its own.
+  limit_ms += run_->setup.window_bytes == kSmallWindowBytes ? 2 * slow_ms : slow_ms;
+  run_->scheduler.AfterMs(limit_ms, [=, this] {
     run_->Count("check serves");
     if (std::ranges::any_of(probes, &Client::is_served)) return;
     const std::string who = node == kNoNode ? "the cluster" : NodeId(node);
-    run_->Fail("serves", absl::StrCat(who, " has not served for ", waited_ms, " ms"));
-  };
-  run_->scheduler.AfterMs(limit_ms, [=, this] {
-    // The small window holds one transaction, so each one ahead of the probe needs a slow flush of its own.
-    const bool is_queued = run_->setup.window_bytes == kSmallWindowBytes &&
-                           run_->now_ms() < confirmed_ms_ + slow_ms &&
-                           std::ranges::none_of(probes, &Client::is_served);
-    if (!is_queued) return check(limit_ms);
-    run_->Count("a probe waits behind slow writes");
-    run_->scheduler.AfterMs(slow_ms, [=] { check(limit_ms + slow_ms); });
+    run_->Fail("serves", absl::StrCat(who, " has not served for ", limit_ms, " ms"));
   });
 }
 
@@ -78,7 +70,6 @@ void Clients::Send(Client* client) {
     call->is_reply_late = !run_->KeepsPromises();
     if (call->reply) {
       for (const oracle::WriteId id : call->recorded_writes) cluster_->oracle.Acknowledge(id);
-      if (!call->recorded_writes.empty()) confirmed_ms_ = run_->now_ms();
     }
     client->call = nullptr;
     client->is_served |= call->reply.has_value();

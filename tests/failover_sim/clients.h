@@ -23,8 +23,7 @@ class Clients {
 
   void BeBusy(uint64_t duration_ms);
   // Checks that a new connection to the node gets a write done within the limit. With kNoNode, one node
-  // suffices. It begins within the first half of that time. slow_ms: further time for its call. With the
-  // small window, it gets that time twice if the writes of other clients are being confirmed.
+  // suffices. It begins within the first half of that time. slow_ms: further time for its call.
   void Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms = 0);
   // Writes more over gRPC than a small backlog holds, within kBurstMs.
   void Burst(Node* node, Patience patience);
@@ -60,7 +59,6 @@ class Clients {
   std::vector<std::string> grpc_keys_;
   uint64_t next_id_ = 1;
   uint64_t busy_until_ms_ = 0;
-  uint64_t confirmed_ms_ = 0;  // When a client last got the reply to a write.
   bool is_stopped_ = false;
 };
 

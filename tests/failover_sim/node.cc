@@ -783,6 +783,7 @@ void Node::CheckSweep(const std::string& key, const Timestamp& write) {
     return;
   run_->Count("check sweep");
   for (const Origin& member : state.epoch.in_sync) {
+    if (member.node_id == NodeId(index_)) continue;  // It may have made the write in this very group.
     if (!cluster_->nodes[NodeOf(member.node_id)]->published().version_vector.Covers(write))
       run_->Fail("sweep", absl::StrCat(NodeId(index_), " removes ", key, ", although ", member.node_id,
                                        " lacks its write"));
