@@ -318,6 +318,44 @@ TEST_F(MutualAbsenceTest, ClientsCanDeleteTheKeysThatFitNeitherDisk) {
   EXPECT_EQ(Rejoin(), Values());
 }
 
+TEST_F(AbsentMemberTest, AHashIsNotRemovedAsEmptyWhileItsFieldsAreOnTheirWay) {
+  Cut();
+  for (int i = 0; i < 20; ++i) PutField(kA, "hash", absl::StrCat(i), std::string(400, 'x'));
+  Put(kA, "last", std::string(400, 'x'));
+  Delete(kA, "deleted");
+  SetDiskShort(kA);
+  for (int i = 0; i < 100; ++i) Put(kB, "later", "1");
+  Pass(kGiveUpMs);
+  Mend();
+  RunUntil([&] { return testing::Dump(cluster_.disk(kB), testing::Tombstones::kLeftOut).contains("hash"); });
+  Cut();
+  ASSERT_FALSE(StoredAt(kB).contains("hash.0"));
+  SetDiskShort(kB);
+  Put(kB, "later", "2");
+  Pass(kGiveUpMs);
+  ASSERT_TRUE(HasGivenUp(kB));
+  EXPECT_EQ(Rejoin().size(), 22u);
+}
+
+// The merge leaves nothing of the field. Its result must still be a version that a peer accepts.
+TEST_F(AbsentMemberTest, AnIncrementOfAFieldMeetsItsCollectedTombstone) {
+  const auto change = [&](testing::NodeIndex node, FieldChange field) {
+    MapChange map;
+    map.fields.push_back(std::move(field));
+    Write(node, "hash", action::ChangeFields{std::move(map)});
+  };
+  PutField(kA, "hash", "other", "1");
+  change(kB, {.name = "count", .delta = 1});
+  Settle();
+  Cut();
+  change(kB, {.name = "count", .delta = 1});
+  for (int i = 0; i < 100; ++i) Put(kA, "later", "1");
+  change(kA, {.name = "count"});
+  SetDiskShort(kA);
+  Pass(kGiveUpMs);
+  EXPECT_EQ(Rejoin(), (Values{{"hash.other", "1"}, {"later", "1"}}));
+}
+
 // The new keys sort before the old ones, which take all of B's room.
 TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   for (int i = 0; i < 20; ++i) Put(kA, absl::StrCat("old", i), "1");

@@ -782,7 +782,12 @@ void Replica::ExpireDue() {
            (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
   const auto get_horizon = [this] { return AdvanceHorizon(); };
-  const std::vector<std::string> emptied = collector_.SweepCollections(get_horizon, expires_for);
+  std::vector<std::string> emptied = collector_.SweepCollections(get_horizon, expires_for);
+  // Suppose that a member which is given up has sent a header, but not yet its elements. The horizon does not
+  // wait for them, and the removal would end them everywhere.
+  std::erase_if(emptied, [this](const std::string& key) {
+    return members_.HasGivenUpAny() && !IsWithin(version_vector(), **data_.table()->Find(key));
+  });
   if (DeletionRefusal()) return;
   using Expired = GarbageCollector::Expired;
   const bool is_sole = authority_ == Authority::kSole;

@@ -169,8 +169,10 @@ bool RemovedTooEarly(const Sibling& side, const Sibling& other, uint64_t now_uni
 }
 
 // Folded sums name no writes that a cutoff could end. They end if the other version has ended their value.
+// After an eviction, only the later creation of its counter shows that.
 void DropEndedFolds(const Sibling& other, Sibling* side) {
-  const bool is_continued = other.kind == Value::Kind::kText && other.Continues(*side);
+  const bool is_continued = other.kind == Value::Kind::kText && other.Continues(*side) &&
+                            other.original.created <= side->original.created;
   const bool is_shared = other.state.increments.folded_at == side->state.increments.folded_at;
   if (is_continued || is_shared || other.Misses(side->original.created)) return;
   side->state.increments.folded.clear();

@@ -288,9 +288,10 @@ action::StoreMerge MergeElements(const Version& a, const Version& b, LossCallbac
     }
     if (loses) on_loss(other_version, version);
   }
-  // The higher version stays if it already has the result.
+  // The higher version stays if it already has the result, unless it only stands for a collected tombstone.
   const Version& higher = a.timestamp < b.timestamp ? b : a;
-  if (merged.amendments == EncodeElementState(&higher == &a ? of_a : of_b))
+  const bool is_element = higher.amendments.empty() || HasValidElementState(higher);
+  if (is_element && merged.amendments == EncodeElementState(&higher == &a ? of_a : of_b))
     return {.value = higher.value, .amendments = higher.amendments};
   return merged;
 }
