@@ -43,7 +43,7 @@ bool Faults::Play() {
     } else {
       if (!AwaitSettled()) return false;
       CheckSteadiness();
-      cluster_->history.CheckComplete(SettledPrimary()->published().version_vector, run_);
+      CheckComplete(*SettledPrimary());
     }
   }
   cluster_->witness.DelayAtRandom(0);
@@ -240,6 +240,16 @@ void Faults::CheckSteadiness() {
       run_->Fail("steady", absl::StrCat(NodeId(i), " has closed its connections because of another node"));
   }
   route_versions_.clear();
+}
+
+// The primary does not wait for the writes of a node that has left the mode. They arrive like those of gRPC.
+void Faults::CheckComplete(const Node& primary) {
+  const auto missing = [&] { return cluster_->history.FindMissing(primary.published().version_vector); };
+  const uint64_t limit_ms = run_->now_ms() + (std::exchange(has_left_mode_, false) ? kSettleMs : 0);
+  while (missing() != nullptr && run_->now_ms() < limit_ms) Wait(5);
+  run_->Count("check complete");
+  if (const CallPtr call = missing())
+    run_->Fail("complete", absl::StrCat("the primary lacks ", ToText(*call)));
 }
 
 // The faults.
@@ -561,6 +571,7 @@ uint64_t Faults::LeaveMode(Node* victim) {
   const uint64_t duration_ms = DrawDurationMs() + 1000;
   victim->Kill();
   victim->Start(RedisMode::kIndependent);
+  has_left_mode_ = true;
   run_->scheduler.AfterMs(duration_ms, [victim] {
     victim->Kill();
     victim->Start();

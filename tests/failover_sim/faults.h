@@ -88,6 +88,7 @@ class Faults {
   void ExpectSteadiness(const Node* except);
   void ExpectNoChange();
   void CheckSteadiness();
+  void CheckComplete(const Node& primary);
 
   Cluster* const cluster_;
   Run* const run_;
@@ -97,6 +98,7 @@ class Faults {
   std::vector<std::optional<uint64_t>> route_versions_;  // By node: the one that its route must keep.
   uint64_t witnesses_ = 1;                               // The number of URLs so far.
   bool is_changing_witness_ = false;
+  bool has_left_mode_ = false;  // Since the latest CheckComplete.
 };
 
 }  // namespace lamppost::kv::failover_sim

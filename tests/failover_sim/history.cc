@@ -42,12 +42,11 @@ bool History::Renames(const Timestamp& write, const std::string& key) const {
       first, end, [&](const auto& writer) { return std::ranges::any_of(writer.second->commands, renames); });
 }
 
-void History::CheckComplete(const VersionVector& primary, Run* run) const {
-  run->Count("check complete");
+CallPtr History::FindMissing(const VersionVector& writes) const {
   for (const auto& [write, call] : writers_) {
-    if (call->reply && !primary.Covers(write))
-      run->Fail("complete", absl::StrCat("the primary lacks ", ToText(*call)));
+    if (call->reply && !writes.Covers(write)) return call;
   }
+  return nullptr;
 }
 
 void History::Check(Run* run) const {

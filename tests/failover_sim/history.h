@@ -38,8 +38,8 @@ class History {
   bool IsUnacknowledged(const Timestamp& write) const;
   bool IsOfRedisClient(const Timestamp& write) const { return writers_.contains(write); }
   bool Renames(const Timestamp& write, const std::string& key) const;
-  // Reports to the check `complete`.
-  void CheckComplete(const VersionVector& primary, Run* run) const;
+  // Returns an acknowledged call whose write the vector does not cover, or null.
+  CallPtr FindMissing(const VersionVector& writes) const;
   // Reports to the checks `linearizable` and `stale`.
   void Check(Run* run) const;
 

@@ -355,11 +355,17 @@ bool Oracle::Trial::IsDeletedRenewal(const Case& accused) const {
          absl::c_any_of(WritesOfKey(accused), removes_value);
 }
 
-// A concurrent write has put the same value, which was then removed or has expired.
+// A concurrent write has put the same value, which was then removed or has expired. If a concurrent write has
+// cleared the collection, a client may also put that value again before the sweep reaches the dead element.
 bool Oracle::Trial::HasEqualRival(const Case& accused) const {
+  const bool is_cleared = absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
+    return write->clears_key && AreConcurrent(*write, accused.write);
+  });
+  const bool awaits_sweep = is_cleared && accused.change.place != accused.write.key;
   return absl::c_any_of(FileOf(accused).puts, [&](const Case& rival) {
-    return rival.change.value == accused.change.value && AreConcurrent(accused.write, rival.write) &&
-           Find(Fates(), rival) != nullptr;
+    const bool is_rival = AreConcurrent(accused.write, rival.write) ||
+                          (awaits_sweep && rival.write.id > accused.write.id && !rival.write.clears_key);
+    return rival.change.value == accused.change.value && is_rival && Find(Fates(), rival) != nullptr;
   });
 }
 

@@ -163,7 +163,8 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
     const auto has_taken_it = [&](const history::DiskLoss& loss) {
       return loss.at_us >= deletion->at_us && !loss.kept.Covers(*it);
     };
-    if (early_drops_.contains(key) && absl::c_any_of(losses(), has_taken_it)) continue;
+    const bool is_lost = !WasAlwaysMember(deletion->coordinator) || absl::c_any_of(losses(), has_taken_it);
+    if (early_drops_.contains(key) && is_lost) continue;
     if (WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version)) return deletion;
   }
   return nullptr;

@@ -48,9 +48,11 @@ void ConflictsAreCountedOnce::OnReceived(NodeIndex node, const Packet& packet, u
   const auto& message = std::get<kv::SyncMessage>(packet.body);
   if (message.entries == nullptr) return;
   const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
-  nodes_[node].uncovered += static_cast<uint64_t>(std::count_if(
-      message.entries->begin(), message.entries->end(),
-      [&](const kv::KeyedVersion& entry) { return !version_vector.Covers(entry.version.timestamp); }));
+  // A repair brings versions that the node covers, but lacks.
+  nodes_[node].uncovered +=
+      static_cast<uint64_t>(std::ranges::count_if(*message.entries, [&](const auto& entry) {
+        return message.repair_buckets != 0 || !version_vector.Covers(entry.version.timestamp);
+      }));
 }
 
 void ConflictsAreCountedOnce::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {

@@ -117,6 +117,9 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
 }
 
 void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
+  const kv::Replica& replica = facts().node(node).replica();
+  const kv::VersionVector earlier_watermark =
+      std::exchange(gc_watermarks_[node], replica.state().gc_watermark);
   for (const Facts::Stored& stored : facts().stored()) {
     Compared();
     const Timestamp& version = stored.version.timestamp;
@@ -126,6 +129,10 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
     }
     const Write* const deletion = facts().CollectedAfter(stored.key, version, node);
     if (deletion == nullptr) continue;
+    // Later in the same group, a full Sync has begun. It has yet to reach the key.
+    if (!earlier_watermark.Covers(deletion->timestamp) &&
+        !replica.version_vector().Covers(deletion->timestamp))
+      continue;
     Violated(absl::StrCat("node ", NodeId(node), " stores ", ToString(version), " of ", stored.key,
                           " again, although it has collected the later deletion ",
                           ToString(deletion->timestamp)));

@@ -71,6 +71,8 @@ class DeletedKeysStayDeleted : public Check {
  private:
   bool WaitsFor(NodeIndex node, NodeIndex other) const;
   void CheckStable(NodeIndex node, const Facts::Removed& removed);
+
+  std::map<NodeIndex, kv::VersionVector> gc_watermarks_;  // After the previous commit.
 };
 
 // I6 and I12: every stored version is exactly what its writer wrote. Damaged data on disks and in messages is

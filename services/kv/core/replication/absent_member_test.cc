@@ -318,25 +318,6 @@ TEST_F(MutualAbsenceTest, ClientsCanDeleteTheKeysThatFitNeitherDisk) {
   EXPECT_EQ(Rejoin(), Values());
 }
 
-TEST_F(AbsentMemberTest, AHashIsNotRemovedAsEmptyWhileItsFieldsAreOnTheirWay) {
-  Cut();
-  for (int i = 0; i < 20; ++i) PutField(kA, "hash", absl::StrCat(i), std::string(400, 'x'));
-  Put(kA, "last", std::string(400, 'x'));
-  Delete(kA, "deleted");
-  SetDiskShort(kA);
-  for (int i = 0; i < 100; ++i) Put(kB, "later", "1");
-  Pass(kGiveUpMs);
-  Mend();
-  RunUntil([&] { return testing::Dump(cluster_.disk(kB), testing::Tombstones::kLeftOut).contains("hash"); });
-  Cut();
-  ASSERT_FALSE(StoredAt(kB).contains("hash.0"));
-  SetDiskShort(kB);
-  Put(kB, "later", "2");
-  Pass(kGiveUpMs);
-  ASSERT_TRUE(HasGivenUp(kB));
-  EXPECT_EQ(Rejoin().size(), 22u);
-}
-
 // The merge leaves nothing of the field. Its result must still be a version that a peer accepts.
 TEST_F(AbsentMemberTest, AnIncrementOfAFieldMeetsItsCollectedTombstone) {
   const auto change = [&](testing::NodeIndex node, FieldChange field) {
@@ -401,6 +382,25 @@ TEST_F(RetainedTombstoneTest, AnExtensionRevivesAStringAndBringsAHashIntoTheLedg
   ASSERT_EQ(StoredAt(kA), Values());
   EXPECT_EQ(Rejoin(), (Values{{"session", "alice"}}));
   EXPECT_EQ(Losers(), (Values{{"cart.tea", "1"}}));
+}
+
+TEST_F(RetainedTombstoneTest, AHashIsNotRemovedAsEmptyWhileItsFieldsAreOnTheirWay) {
+  Cut();
+  for (int i = 0; i < 20; ++i) PutField(kA, "hash", absl::StrCat(i), std::string(400, 'x'));
+  Put(kA, "last", std::string(400, 'x'));
+  Write(kA, "hash", action::ChangeFields{{.fields = {{"19"}}}});  // It makes a full Sync necessary.
+  SetDiskShort(kA);
+  for (int i = 0; i < 100; ++i) Put(kB, "later", "1");
+  Pass(kGiveUpMs);
+  Mend();
+  RunUntil([&] { return testing::Dump(cluster_.disk(kB), testing::Tombstones::kLeftOut).contains("hash"); });
+  Cut();
+  ASSERT_FALSE(StoredAt(kB).contains("hash.0"));
+  SetDiskShort(kB);
+  Put(kB, "later", "2");
+  Pass(kGiveUpMs);
+  ASSERT_TRUE(HasGivenUp(kB));
+  EXPECT_EQ(Rejoin().size(), 21u);
 }
 
 TEST_F(RetainedTombstoneTest, TombstonesThatCrowdOutTheKeysGoAfterSeconds) {
