@@ -114,6 +114,7 @@ class Header {
   // Returns the value, even if it has expired. Of a collection, it has only the kind.
   Reading Content() const;
   std::optional<kv::Value::Kind> CollectionKind() const;
+  bool is_empty() const { return is_empty_; }
   // Returns the highest timestamp of the base, the renewals, the increments and the additions of elements.
   Timestamp LastContentWrite() const;
 

@@ -22,7 +22,10 @@ void ValuesFollowTheModel::CheckHeader(NodeIndex node, const std::string& key,
   const Write::Change* const held = facts().HeldChange(node, key);
   if (held == nullptr) return;  // DeletedKeysStayDeleted checks its removal.
   Compared();
-  const model::Reading found = {held->value, held->expires_unix_ms};
+  // An emptied collection loses its expiry in any merge, also with a full Sync that lacks the key.
+  const bool has_lost_expiry = expected.is_empty() && held->expires_unix_ms == 0;
+  const model::Reading found = {held->value,
+                                has_lost_expiry ? expected.Content().expires_unix_ms : held->expires_unix_ms};
   if (found != expected.Content())
     Differs(node, key, absl::StrCat("has ", ToString(found), " instead of ", ToString(expected.Content())),
             &expected);
