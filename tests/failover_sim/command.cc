@@ -1,10 +1,12 @@
 #include "tests/failover_sim/command.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::kv::failover_sim {
 namespace {
@@ -60,12 +62,24 @@ void Remove(const Command& command, Transaction* transaction) {
   Collection* const collection = transaction->Open(command.key, TypeOf(command.key));
   std::string name = command.field;
   if (IsQueue(command.key)) {
-    collection->Walk([&](const Collection::Element& first) {
-      name = std::string(first.name());
-      return false;
-    });
+    collection->Walk(Order::kNatural, collection->CountedRange(), Direction::kForward,
+                     [&](const Collection::Element& first) {
+                       name = std::string(first.name());
+                       return false;
+                     });
   }
   collection->Remove(name);
+}
+
+void ChangePending(const Command& command, Transaction* transaction) {
+  if (!transaction->Exists(command.key)) return;
+  Collection* const stream = transaction->Open(command.key, Value::Kind::kStream);
+  const GroupElement pending{GroupElement::Kind::kPending, "g", command.field, std::stoull(command.value)};
+  if (command.kind == Kind::kDeliver) {
+    stream->Put(pending.Name(), pending.ToValue());
+  } else {
+    stream->Remove(pending.Name());
+  }
 }
 
 void IncrementElement(const Command& command, Transaction* transaction) {
@@ -111,26 +125,38 @@ void Change(const Command& command, Transaction* transaction) {
       return Add(command, transaction);
     case Kind::kRemove:
       return Remove(command, transaction);
+    case Kind::kDeliver:
+    case Kind::kAck:
+      return ChangePending(command, transaction);
     case Kind::kTransfer:
       transaction->Fail(transaction->Increment(key, -std::stoll(command.value)).status());
       return transaction->Fail(transaction->Increment(command.field, std::stoll(command.value)).status());
   }
 }
 
-// Reads a sorted set in both of its orders.
+// Reads a sorted set in both of its orders, and the pending entries of a stream by their consumers.
 std::string Show(const std::string& key, Transaction* transaction) {
   const Transaction::Item* const item = transaction->Find(key);
   if (item == nullptr) return "";
   if (!IsCollection(item->value.kind)) return absl::StrCat(item->value.bytes, "/", item->expires_unix_ms);
   const Collection* const collection = transaction->Open(key, item->value.kind);
   std::vector<std::string> elements;
-  collection->Walk([&](const Collection::Element& element) {
-    elements.push_back(absl::StrCat(IsQueue(key) ? "" : element.name(), "=", element.value().bytes));
-    return true;
-  });
+  collection->Walk(
+      Order::kNatural, collection->CountedRange(), Direction::kForward,
+      [&](const Collection::Element& element) {
+        elements.push_back(absl::StrCat(IsQueue(key) ? "" : element.name(), "=", element.value().bytes));
+        return true;
+      });
   if (!IsQueue(key)) std::ranges::sort(elements);
   collection->Walk(Order::kByScore, {}, Direction::kForward, [&](const Collection::Element& element) {
     elements.emplace_back(element.name());
+    return true;
+  });
+  collection->Walk(Order::kByConsumer, {}, Direction::kForward, [&](const Collection::Element& element) {
+    const GroupElement pending{GroupElement::Kind::kPending, "g", "", IdInConsumerOrder(element.name())};
+    const std::string bytes = collection->Find(pending.Name()).value_or(Value()).bytes;
+    const std::string consumer = ParseGroupElement(pending.Name(), bytes).value_or(pending).consumer;
+    elements.push_back(absl::StrCat(consumer, ":", absl::Uint128Low64(pending.id)));
     return true;
   });
   return absl::StrCat(collection->size(), "{", absl::StrJoin(elements, ","), "}/", item->expires_unix_ms);
@@ -163,6 +189,10 @@ Command DrawCommand(const std::string& value, sim::Random* random) {
       command.kind = Kind::kIncr;
     if (command.kind == Kind::kDel && random->Percent(50)) command.kind = Kind::kBlindDel;
     command.field = random->Pick({"a", "b", "7"});
+    if (command.key.front() == 'x' && random->Percent(40)) {
+      command.kind = random->Pick({Kind::kDeliver, Kind::kDeliver, Kind::kAck});
+      command.value = random->Pick({"1", "2", "3"});
+    }
   }
   const bool needs_ttl = command.kind == Kind::kRenew || command.kind == Kind::kExpire;
   if (needs_ttl || (command.key.front() == 's' && random->Percent(40)))
@@ -186,8 +216,9 @@ Command DrawTransfer(const std::string& value, sim::Random* random) {
 }
 
 std::string ToText(const Call& call) {
-  constexpr const char* kNames[] = {"GET",      "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",     "DEL",
-                                    "BLINDDEL", "RENAME", "ADD",   "ADDMANY", "REMOVE", "TRANSFER", "REAP"};
+  constexpr const char* kNames[] = {"GET",     "SET",      "SETNX",    "RENEW", "EXPIRE",  "INCR",
+                                    "DEL",     "BLINDDEL", "RENAME",   "ADD",   "ADDMANY", "REMOVE",
+                                    "DELIVER", "ACK",      "TRANSFER", "REAP"};
   std::string text = absl::StrCat("#", call.id);
   for (const Command& command : call.commands) {
     absl::StrAppend(&text, " ", kNames[static_cast<size_t>(command.kind)], " ", command.key, command.field);
@@ -246,6 +277,9 @@ std::string Model::Show(const std::string& key, const Entry& entry) {
   if (!IsQueue(key)) std::ranges::sort(elements);
   std::ranges::sort(by_score);
   for (const auto& [score, name] : by_score) elements.push_back(name);
+  std::set<std::string> by_consumer;
+  for (const auto& [id, consumer] : entry.pending) by_consumer.insert(absl::StrCat(consumer, ":", id));
+  elements.insert(elements.end(), by_consumer.begin(), by_consumer.end());
   return absl::StrCat(entry.fields.size(), "{", absl::StrJoin(elements, ","), "}/", entry.expires_unix_ms);
 }
 
@@ -265,6 +299,10 @@ void Model::Change(const Command& command, uint64_t unix_ms, Entry* entry) {
   } else if (kind == Kind::kAdd || kind == Kind::kAddMany) {
     for (const auto& [name, value] : ElementsOf(command))
       fields[IsQueue(command.key) ? absl::StrFormat("%09d", ++entry->pushes) : name] = value;
+  } else if (kind == Kind::kDeliver) {
+    entry->pending[command.value] = command.field;
+  } else if (kind == Kind::kAck) {
+    entry->pending.erase(command.value);
   } else if (kind == Kind::kRemove && !fields.empty()) {
     fields.erase(IsQueue(command.key) ? std::string(fields.begin()->first) : command.field);
   }

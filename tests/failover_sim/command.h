@@ -30,7 +30,8 @@ inline constexpr size_t kLargeSize = 60;
 struct Command {
   // kGet reads a whole collection, too. So does every other command but kBlindDel, before it writes. kRenew
   // is a SET of the present value with a new expiry. kRename replaces the other key of the type. A list or
-  // stream is a queue: it adds at the end, and removes the first. kTransfer moves the amount `value` to the
+  // stream is a queue: it adds at the end, and removes the first. kDeliver makes the entry `value` of a
+  // stream pending for the consumer `field`, and kAck ends that. kTransfer moves the amount `value` to the
   // account `field`. kReap is no client's command: a node removes the key if it has expired.
   enum class Kind {
     kGet,
@@ -45,6 +46,8 @@ struct Command {
     kAdd,
     kAddMany,
     kRemove,
+    kDeliver,
+    kAck,
     kTransfer,
     kReap
   };
@@ -93,7 +96,8 @@ class Model {
   struct Entry {
     std::map<std::string, std::string> fields;  // A string has one field without a name.
     uint64_t expires_unix_ms = 0;
-    uint64_t pushes = 0;  // Names the elements of a queue.
+    uint64_t pushes = 0;                              // Names the elements of a queue.
+    std::map<std::string, std::string> pending = {};  // The consumers, by the ids of their entries.
 
     bool Exists(const std::string& key) const { return !fields.empty() || (key[0] == 'x' && pushes > 0); }
     friend auto operator<=>(const Entry&, const Entry&) = default;

@@ -7,6 +7,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::model {
 namespace {
@@ -157,8 +158,10 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
   } else if (edit->verb == Verb::kChangeFields) {
     kind_ = command.map.kind;
     is_empty_ = event.is_empty;
-    const auto is_deletion = [](const kv::FieldChange& field) { return field.IsDeletion(); };
-    if (additions_.empty() || !absl::c_all_of(command.map.fields, is_deletion)) additions_ = {edit};
+    const auto adds = [&](const kv::FieldChange& field) {
+      return !field.IsDeletion() && !kv::IsGroupElement(command.map.kind, field.name);
+    };
+    if (additions_.empty() || absl::c_any_of(command.map.fields, adds)) additions_ = {edit};
   }
 }
 
@@ -277,7 +280,8 @@ bool Header::HasLiveAddition(const Header& joined) const {
   return absl::c_any_of(additions_, [&](const Edit* edit) { return joined.IsLive(edit->timestamp); });
 }
 
-// The type with the latest write wins, and the writes of the other types end.
+// The type with the latest write wins, and the writes of the other types end. So do those of a stream
+// without a live addition, because its group elements can be later.
 void Header::ChooseKind(const Header& a, const Header& b) {
   Timestamp latest = kind_ ? LatestWrite() : Timestamp();
   for (const Header* side : {&a, &b}) {
@@ -287,6 +291,9 @@ void Header::ChooseKind(const Header& a, const Header& b) {
   }
   for (const Header* side : {&a, &b}) {
     if (side->HasLiveAddition(*this) && side->kind_ != kind_) closed_.RaiseAll(side->known_);
+  }
+  for (const Header* side : {&a, &b}) {
+    if (side->kind_ == Kind::kStream && !side->HasLiveAddition(*this)) closed_.RaiseAll(side->known_);
   }
   if (IsString()) return;
   increments_.clear();

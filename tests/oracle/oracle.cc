@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::oracle {
 namespace {
@@ -114,6 +115,7 @@ class Oracle::Trial {
   bool HasLostAfterExpiry(const Case& accused) const;
   bool IsReplacedAfterExpiry(const Case& accused) const;
   bool HasExpiredEarly(const Case& accused) const;
+  bool IsContestedGroupElement(const Case& accused) const;
 
   const Oracle& oracle_;
   absl::flat_hash_map<Place, File> files_;
@@ -140,7 +142,8 @@ const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Exemptions() {
                                                 {"replaced-after-expiry", &Trial::IsReplacedAfterExpiry},
                                                 {"lost-after-expiry", &Trial::HasLostAfterExpiry},
                                                 {"removed-in-transit", &Trial::IsRemovedInTransit},
-                                                {"expired-without-member", &Trial::HasExpiredEarly}};
+                                                {"expired-without-member", &Trial::HasExpiredEarly},
+                                                {"group-element", &Trial::IsContestedGroupElement}};
   return kExemptions;
 }
 
@@ -325,6 +328,18 @@ bool Oracle::Trial::HasOutdatedEntry(const Case& accused) const {
 // The write has lost before its extension arrived, so its entry has ended with the old expiry.
 bool Oracle::Trial::HasExpiredEntry(const Case& accused) const {
   return IsAmong(oracle_.expired_records_, accused);
+}
+
+// The ledger keeps no group elements. So one can vanish where an entry of its stream would go to the ledger:
+// if it is undone, or if it or a later write of its key meets a concurrent one.
+bool Oracle::Trial::IsContestedGroupElement(const Case& accused) const {
+  const std::vector<const RecordedWrite*>& writes = WritesOfKey(accused);
+  const auto is_contested = [&](const RecordedWrite* write) {
+    const auto is_rival = [&](const RecordedWrite* other) { return AreConcurrent(*write, *other); };
+    return Knew(*write, accused.write) && absl::c_any_of(writes, is_rival);
+  };
+  return kv::IsGroupElementKey(accused.change.place) &&
+         (accused.write.is_undone || absl::c_any_of(writes, is_contested));
 }
 
 // A disk has silently lost a version that held the write, or the header of its collection.

@@ -65,7 +65,7 @@ enum class Act {
   kKeepLoser,     // Resolves the conflicts of the key or of its field by restoring the losers.
   // The transactions of the Redis port on any kind of collection; see transactions.h.
   kAdd,
-  kRaise,  // Increments fields or scores. Adds to the other kinds.
+  kRaise,  // Increments fields or scores, and delivers entries of an existing stream. Otherwise adds.
   kPop,
   kMove,    // Pops from the first key, and adds to the second.
   kRefill,  // Adds, deletes the key, and adds again.

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/operations.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
@@ -29,7 +30,8 @@ void ChangeFieldsInSteps(const std::string& key, const kv::MapChange& change, kv
   kv::Collection* const collection = transaction->Open(key, kind);
   for (const kv::FieldChange& field : change.fields) {
     if (field.value) collection->Put(field.name, *field.value);
-    if (field.value && kind == Kind::kStream) collection->SetStream({kv::StreamIdOf(field.name)});
+    if (field.value && kind == Kind::kStream && !kv::IsGroupElement(kind, field.name))
+      collection->SetStream({kv::StreamIdOf(field.name)});
     if (!field.delta) continue;
     IncrementElement(field.name, 1, collection, transaction);
     IncrementElement(field.name, *field.delta - 1, collection, transaction);
@@ -108,6 +110,18 @@ kv::MapChange AdditionsOf(const ClientOperation& planned, const std::string& key
   return change;
 }
 
+// One pending entry for each letter. Nodes often deliver the same ids, to different consumers. A pop from the
+// front acknowledges them.
+kv::MapChange DeliveriesOf(const ClientOperation& planned) {
+  kv::MapChange change{Kind::kStream, {}};
+  for (const char letter : planned.fields) {
+    const kv::GroupElement pending{kv::GroupElement::Kind::kPending, "g", absl::StrCat(planned.at_ms % 3),
+                                   static_cast<uint8_t>(letter), planned.at_ms};
+    change.fields.push_back({pending.Name(), pending.ToValue()});
+  }
+  return change;
+}
+
 // One element for each letter, from either end.
 kv::MapChange PopsOf(const ClientOperation& planned, const std::string& key, kv::Transaction* transaction) {
   kv::MapChange change{planned.kind, {}};
@@ -176,6 +190,8 @@ std::vector<kv::Operation> DescriptionOf(const ClientOperation& planned, const s
   if (planned.act == Act::kRaise && has_numbers) {
     for (kv::FieldChange& field : additions.fields) field = {field.name, std::nullopt, DeltaOf(planned)};
   }
+  if (planned.act == Act::kRaise && transaction->KindOf(last) == Kind::kStream)
+    additions = DeliveriesOf(planned);
   operations.emplace_back(last, kv::action::ChangeFields{std::move(additions), kv::ChangeIfGiven(expiry)});
   return operations;
 }
@@ -235,7 +251,10 @@ model::Reading ReadWhole(const std::string& key, kv::Transaction* transaction) {
     elements.fields.push_back({std::string(element.name()), element.value()});
     return true;
   });
-  if (elements.fields.size() != collection->size())
+  const auto is_counted = [&](const kv::FieldChange& field) {
+    return !kv::IsGroupElement(elements.kind, field.name);
+  };
+  if (std::cmp_not_equal(absl::c_count_if(elements.fields, is_counted), collection->size()))
     transaction->Fail(absl::InternalError(absl::StrCat("the size of ", key, " is wrong")));
   return {WholeMapOf(elements), item->expires_unix_ms};
 }

@@ -9,6 +9,7 @@
 #include "services/common/check.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -176,7 +177,7 @@ bool Ledger::Add(const std::string& stored_key, const Version& winner, const Ver
 bool Ledger::AddElement(const std::string& stored_key, const Version& winner, const Version& loser,
                         bool is_undone) {
   const std::optional<ElementKey> element = ParseElementKey(stored_key);
-  if (!element || loser.IsTombstone()) return false;
+  if (!element || loser.IsTombstone() || IsGroupElement(element->kind, element->name)) return false;
   if (!is_undone) ending_.push_back({stored_key, loser, std::nullopt});
   const std::string key(element->key);
   const Version* const header = table_->Find(key).value_or(nullptr);
@@ -221,6 +222,7 @@ std::vector<absl::string_view> Ledger::EndedWritesAfter(absl::string_view key, u
 // them. So may the end of an element that is still live, if a full Sync drops it.
 void Ledger::OnElementEnding(const std::string& stored_key, const Version& version,
                              const Version* successor) {
+  if (IsGroupElementKey(stored_key)) return;
   if (successor != nullptr) {
     if (!DroppedWrites(version, *successor).empty()) ending_.push_back({stored_key, version, *successor});
     return;

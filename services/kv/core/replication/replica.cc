@@ -16,6 +16,7 @@
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -73,8 +74,8 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
          std::all_of(proposal.operations.begin(), proposal.operations.end(), makes_room);
 }
 
-// Whether the limit of the live data applies. As in Redis, a client may still change expiries and run
-// scripts.
+// Whether the limit of the live data applies. As in Redis, a client may still change expiries, run
+// scripts, and work off a stream with a consumer group.
 bool AddsLiveData(const Proposal& proposal) {
   return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
            const absl::string_view key = OwnerOf(operation.key);
@@ -82,7 +83,7 @@ bool AddsLiveData(const Proposal& proposal) {
            if (const auto* change = operation.As<action::ChangeFields>())
              return !absl::c_all_of(change->map.fields, std::mem_fn(&FieldChange::IsDeletion));
            if (const auto* change = operation.As<action::ChangeCollection>()) return change->adds;
-           return operation.Is<action::Put, action::Increment>();
+           return operation.Is<action::Put, action::Increment>() && !IsGroupElementKey(operation.key);
          });
 }
 

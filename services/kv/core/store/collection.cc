@@ -14,6 +14,7 @@
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
@@ -80,20 +81,24 @@ std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const s
   } else {
     collection->ReadCommittedIndex();
   }
-  collection->size_ = collection->stored_size_ = collection->index_->size();
-  collection->uncounted_page_bytes_ = kPageBytesForAnElement * collection->size_;
+  const CollectionIndex& index = *collection->index_;
+  collection->size_ = collection->stored_size_ = index.size() - index.group_elements();
+  collection->uncounted_page_bytes_ = kPageBytesForAnElement * index.size();
   collection->has_stream_ = kind == Value::Kind::kStream;
   if (collection->has_stream_)
     collection->stream_ = DecodeAmendments(amendments, UINT64_MAX).value_or(Amendments()).stream;
   return collection;
 }
 
-// Only a score matters for the order. ValueOf finds the other values among the changes.
+// Only a second order needs the value. ValueOf finds the other values among the changes.
 void Collection::AddToIndex(const std::string& name, const Change& change) const {
   transaction_->NoteProgress(kStepsForASeek + name.size() / Transaction::kBytesInAStep);
   if (!transaction_->status().ok()) return;
   IndexEntry entry{name};
-  if (change.value && kind_ == Value::Kind::kSortedSet) entry.bytes = change.value->bytes;
+  if (change.value && (kind_ == Value::Kind::kSortedSet || IsGroupElement(kind_, name))) {
+    entry.kind = change.value->kind;
+    entry.bytes = change.value->bytes;
+  }
   transaction_->Fail((change.value ? own_index_->Put(entry) : own_index_->Remove(name)).status());
 }
 
@@ -130,6 +135,10 @@ std::optional<IndexEntry> Collection::FindEntry(absl::string_view name, std::str
   return entry.value_or(std::nullopt);
 }
 
+KeyRange Collection::CountedRange() const {
+  return {kind_ == Value::Kind::kStream ? StreamEntryName(1) : "", ""};
+}
+
 bool Collection::Contains(absl::string_view name) const {
   std::string buffer;
   return FindEntry(name, &buffer).has_value();
@@ -152,11 +161,11 @@ void Collection::Walk(Order order, const KeyRange& range, Direction direction, V
   }));
 }
 
-uint64_t Collection::Count(const KeyRange& range) const {
+uint64_t Collection::Count(Order order, const KeyRange& range) const {
   const CollectionIndex& index = ChangedIndex();
   transaction_->NoteProgress(kStepsForASeek);
   if (!transaction_->status().ok()) return 0;
-  const absl::StatusOr<uint64_t> count = index.Count(range);
+  const absl::StatusOr<uint64_t> count = index.Count(order, range);
   transaction_->Fail(count.status());
   return count.value_or(0);
 }
@@ -189,6 +198,12 @@ void Collection::Touch() {
   transaction_->Touch(key_);
 }
 
+void Collection::CreateStream() {
+  if (std::exchange(has_stream_, true)) return;
+  creates_stream_ = true;
+  Touch();
+}
+
 // As in Redis, a field of a map counts as changed even by the value that it has.
 bool Collection::IsRewrite(const std::string& name, const Value& value) const {
   return kind_ == Value::Kind::kSet || (kind_ == Value::Kind::kSortedSet && Find(name) == value);
@@ -198,10 +213,11 @@ bool Collection::Write(const std::string& name, bool existed, std::optional<Valu
                        const std::optional<Delta>& delta) {
   if (value) transaction_->Fail(CheckKey(key_));
   if (!transaction_->status().ok() || (!value && !existed)) return false;
-  if (!is_touched_ && !(value && existed && IsRewrite(name, *value))) Touch();
-  if (!value) --size_;
-  if (!existed) ++size_;
-  has_stream_ |= kind_ == Value::Kind::kStream;
+  const bool is_of_group = IsGroupElement(kind_, name);
+  if (!is_touched_ && !is_of_group && !(value && existed && IsRewrite(name, *value))) Touch();
+  if (!value && !is_of_group) --size_;
+  if (!existed && !is_of_group) ++size_;
+  if (kind_ == Value::Kind::kStream) CreateStream();
   was_emptied_ |= !Exists();
   const auto [it, is_first] = changes_.try_emplace(name, Change{std::nullopt, Delta(), existed});
   const uint64_t page_bytes = is_first ? std::min(uncounted_page_bytes_, kPageBytesForAChange) : 0;
@@ -247,9 +263,8 @@ absl::StatusOr<int64_t> Collection::IncrementInteger(const std::string& name, in
 void Collection::SetStream(const StreamState& stream) {
   transaction_->Fail(CheckKey(key_));
   stream_ = stream;
-  has_stream_ = true;
   is_stream_changed_ = true;
-  Touch();
+  CreateStream();
 }
 
 // A tombstone costs at most as much as a new element, because the undo log copies the record that it
@@ -285,8 +300,10 @@ void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>&
     ordered.emplace_back(IsOrderedByName(kind_) ? 0 : PositionOf(entry.first), &entry);
   if (!IsOrderedByName(kind_))
     absl::c_stable_sort(ordered, [](const auto& a, const auto& b) { return a.first < b.first; });
+  bool adds = creates_stream_;
   for (const auto& [position, entry] : ordered) {
     auto& [name, change] = *entry;
+    adds |= change.value && !IsGroupElement(kind_, name);
     transaction_->NoteProgress(1);
     std::string stored_key = EncodeElementKey({key_, kind_, name});
     if (!change.value) {
@@ -299,7 +316,6 @@ void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>&
       operations->emplace_back(std::move(stored_key), action::Put{*std::move(change.value)});
     }
   }
-  const bool adds = operations->size() > header + 1;
   (*operations)[header].action =
       action::ChangeCollection{kind_, is_base, adds, size(), stream_, expiry, is_taken_};
   std::move(removals.begin(), removals.end(), std::back_inserter(*operations));

@@ -55,7 +55,10 @@ class Collection {
   Collection& operator=(const Collection&) = delete;
 
   Value::Kind kind() const { return kind_; }
+  // A stream's size leaves out its group elements, although walks visit them.
   uint64_t size() const { return size_; }
+  // Returns the range of the natural order that the size counts.
+  KeyRange CountedRange() const;
   // Only a stream exists while it is empty.
   bool Exists() const { return size() > 0 || is_recounting_ || has_stream_; }
 
@@ -69,7 +72,9 @@ class Collection {
   void Walk(Visit visit) const { Walk(Order::kNatural, {}, Direction::kForward, visit); }
   // Returns the number of elements in a range of the ranked order, in logarithmic time. REQUIRES: there is
   // one.
-  uint64_t Count(const KeyRange& range) const;
+  uint64_t Count(const KeyRange& range) const { return Count(RankedOrderOf(kind_).value(), range); }
+  // The same for an order that CollectionIndex::Count accepts.
+  uint64_t Count(Order order, const KeyRange& range) const;
 
   // A part of a map or set, as gRPC clients receive it.
   struct Page {
@@ -94,7 +99,7 @@ class Collection {
   absl::StatusOr<int64_t> IncrementInteger(const std::string& name, int64_t delta);
 
   const StreamState& stream() const { return stream_; }
-  // Also creates the stream.
+  // Also creates the stream. Only that counts as a modification for WATCH, as in Redis.
   void SetStream(const StreamState& stream);
 
  private:
@@ -122,6 +127,7 @@ class Collection {
   std::optional<IndexEntry> FindEntry(absl::string_view name, std::string* buffer) const;
   Value ValueOf(const IndexEntry& entry) const;
   void Touch();
+  void CreateStream();
   // Whether putting this value leaves an element as it is. REQUIRES: the element exists.
   bool IsRewrite(const std::string& name, const Value& value) const;
   // Returns `existed`, or false after an error.
@@ -150,6 +156,7 @@ class Collection {
   std::map<std::string, Change, std::less<>> changes_;
   StreamState stream_;
   bool has_stream_ = false;
+  bool creates_stream_ = false;
   bool is_stream_changed_ = false;
   bool is_taken_ = false;
   bool is_touched_ = false;     // As in Transaction::Touch.

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -74,13 +75,23 @@ std::string NaturalTreeKey(uint64_t generation, Value::Kind kind, absl::string_v
   return tree_key;
 }
 
-// value: that of the member in the natural order.
-std::string ScoreTreeKey(uint64_t generation, absl::string_view member, absl::string_view value) {
+// Returns an empty key if the element is not in a second order. value: its value in the natural order.
+std::string SecondTreeKey(uint64_t generation, Value::Kind kind, absl::string_view name,
+                          absl::string_view value) {
   IndexEntry entry;
   ParseIndexValue(value, &entry);
-  std::string tree_key = TreeKeyOf(generation, Order::kByScore, ScoreKey(ScoreOf(entry.bytes.value_or(""))));
-  tree_key.append(member.data(), member.size());
-  return tree_key;
+  const absl::string_view bytes = entry.bytes.value_or("");
+  if (kind == Value::Kind::kSortedSet)
+    return TreeKeyOf(generation, Order::kByScore, ScoreKey(ScoreOf(bytes))).append(name.data(), name.size());
+  const std::optional<GroupElement> element = ParseGroupElement(name, bytes);
+  if (!element || element->kind != GroupElement::Kind::kPending) return "";
+  return TreeKeyOf(generation, Order::kByConsumer,
+                   ConsumerOrderKey(element->group, element->consumer, element->id));
+}
+
+// Precedes all tree keys of the generation.
+std::string FirstTreeKey(uint64_t generation) {
+  return TreeKeyOf(generation, std::min({Order::kNatural, Order::kByScore, Order::kByConsumer}));
 }
 
 // Visits the entries in a range of tree keys.
@@ -97,7 +108,7 @@ absl::Status WalkTreeKeys(
         IndexEntry entry{key.rest()};
         if (order == Order::kByScore) entry.score = ScoreOfBits(number);
         is_valid = key.ok() && tree_key >= tree_keys.start &&
-                   (order == Order::kByScore || ParseIndexValue(value, &entry));
+                   (order != Order::kNatural || ParseIndexValue(value, &entry));
         return is_valid && visit(tree_key, order, entry);
       });
   return is_valid ? status : DamagedRecord("index");
@@ -140,6 +151,7 @@ CollectionIndex::CollectionIndex(const PageTree::Options& options, absl::string_
     : kind_(kind),
       generation_(state.generation),
       size_(state.size),
+      group_elements_(state.group_elements),
       tree_(WithPageSize(options, kind), PrefixOf(key, kind), std::move(state.tree)) {}
 
 absl::StatusOr<std::optional<IndexEntry>> CollectionIndex::Find(absl::string_view name,
@@ -165,13 +177,12 @@ absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction
 }
 
 // The ranked order of the present generation is the end of the tree, so no stale entry counts.
-absl::StatusOr<uint64_t> CollectionIndex::Count(const KeyRange& range) const {
-  const std::optional<Order> order = RankedOrderOf(kind_);
-  LAMPPOST_CHECK(order.has_value(), "only a ranked order has counts");
+absl::StatusOr<uint64_t> CollectionIndex::Count(Order order, const KeyRange& range) const {
+  LAMPPOST_CHECK(order == RankedOrderOf(kind_) || order == Order::kByConsumer, "the order has counts");
   const absl::StatusOr<uint64_t> from_start =
-      range.start.empty() ? size_ : tree_.CountFrom(TreeKeyOf(generation_, *order, range.start));
+      range.start.empty() ? size_ : tree_.CountFrom(TreeKeyOf(generation_, order, range.start));
   if (!from_start.ok() || range.end.empty()) return from_start;
-  const absl::StatusOr<uint64_t> from_end = tree_.CountFrom(TreeKeyOf(generation_, *order, range.end));
+  const absl::StatusOr<uint64_t> from_end = tree_.CountFrom(TreeKeyOf(generation_, order, range.end));
   if (!from_end.ok()) return from_end;
   return *from_start - std::min(*from_start, *from_end);
 }
@@ -184,14 +195,15 @@ absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry) {
                 IsOrderedByName(kind_) ? Weight::kCounted : Weight::kUncounted);
   if (!old.ok()) return old.status();
   const bool existed = old->has_value();
+  const bool is_of_group = IsGroupElement(kind_, entry.name);
   if (!existed) ++size_;
-  if (kind_ != Value::Kind::kSortedSet) return existed;
-  std::string tree_key = ScoreTreeKey(generation_, entry.name, value);
-  std::string old_tree_key = existed ? ScoreTreeKey(generation_, entry.name, **old) : "";
-  if (tree_key == old_tree_key) return true;
-  absl::Status status =
-      existed ? ChangeScore({std::move(old_tree_key), /*is_removal=*/true}) : absl::OkStatus();
-  if (status.ok()) status = ChangeScore({std::move(tree_key), /*is_removal=*/false});
+  if (!existed && is_of_group) ++group_elements_;
+  if (kind_ != Value::Kind::kSortedSet && !is_of_group) return existed;
+  std::string tree_key = SecondTreeKey(generation_, kind_, entry.name, value);
+  std::string old_tree_key = existed ? SecondTreeKey(generation_, kind_, entry.name, **old) : "";
+  if (tree_key == old_tree_key) return existed;
+  absl::Status status = ChangeSecondOrder({std::move(old_tree_key), /*is_removal=*/true});
+  if (status.ok()) status = ChangeSecondOrder({std::move(tree_key), /*is_removal=*/false});
   if (!status.ok()) return status;
   return existed;
 }
@@ -202,16 +214,19 @@ absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
       tree_.Remove(NaturalTreeKey(generation_, kind_, name));
   if (!old.ok()) return old.status();
   if (!*old) return false;
+  const bool is_of_group = IsGroupElement(kind_, name);
   --size_;
-  if (kind_ != Value::Kind::kSortedSet) return true;
-  const absl::Status status = ChangeScore({ScoreTreeKey(generation_, name, **old), /*is_removal=*/true});
+  if (is_of_group) --group_elements_;
+  if (kind_ != Value::Kind::kSortedSet && !is_of_group) return true;
+  const absl::Status status =
+      ChangeSecondOrder({SecondTreeKey(generation_, kind_, name, **old), /*is_removal=*/true});
   if (!status.ok()) return status;
   return true;
 }
 
-absl::Status CollectionIndex::ChangeScore(ScoreChange change) {
-  deferred_.push_back(std::move(change));
-  return defers_scores_ ? absl::OkStatus() : Settle([] {});
+absl::Status CollectionIndex::ChangeSecondOrder(SecondChange change) {
+  if (!change.tree_key.empty()) deferred_.push_back(std::move(change));
+  return defers_second_order_ ? absl::OkStatus() : Settle([] {});
 }
 
 absl::Status CollectionIndex::Settle(absl::FunctionRef<void()> on_change) {
@@ -227,8 +242,8 @@ absl::Status CollectionIndex::Settle(absl::FunctionRef<void()> on_change) {
 }
 
 std::string CollectionIndex::StartGeneration() {
-  size_ = 0;
-  return TreeKeyOf(std::exchange(generation_, generation_ + 2), Order::kNatural);
+  size_ = group_elements_ = 0;
+  return FirstTreeKey(std::exchange(generation_, generation_ + 2));
 }
 
 // Uses the odd generation below the present one.
@@ -251,7 +266,7 @@ absl::StatusOr<std::vector<CollectionIndex::StaleEntry>> CollectionIndex::ReadSt
     bytes += tree_key.size();
     return stale.size() < count_max && bytes < kBytesMax;
   };
-  const KeyRange tree_keys{std::string(from), TreeKeyOf(generation_, Order::kNatural)};
+  const KeyRange tree_keys{std::string(from), FirstTreeKey(generation_)};
   const absl::Status status = WalkTreeKeys(tree_, kind_, tree_keys, Direction::kForward, /*skips=*/0, visit);
   if (!status.ok()) return status;
   return stale;

@@ -30,7 +30,9 @@ enum class Order : char {
   // Lists and streams go by their names. The others go by PositionOf, so that a scan needs no state, and a
   // random element one seek.
   kNatural = 'n',
-  kByScore = 's',  // Only sorted sets: by score, and then by member.
+  // The *second orders* are derived from the values of the elements.
+  kByScore = 's',     // Only sorted sets: by score, and then by member.
+  kByConsumer = 'c',  // Only the pending entries of streams. The names of its entries are their order keys.
 };
 
 inline bool IsOrderedByName(Value::Kind kind) {
@@ -65,6 +67,7 @@ class CollectionIndex {
   struct State {
     uint64_t generation = 2;  // Even.
     uint64_t size = 0;
+    uint64_t group_elements = 0;  // A part of `size`.
     PageTree::State tree;
   };
 
@@ -80,8 +83,9 @@ class CollectionIndex {
   CollectionIndex Fork() const { return {*this, tree_.Fork()}; }
   void WriteTo(WriteBatch* batch) { tree_.WriteTo(batch); }
 
-  State state() const { return {generation_, size_, tree_.state()}; }
+  State state() const { return {generation_, size_, group_elements_, tree_.state()}; }
   uint64_t size() const { return size_; }
+  uint64_t group_elements() const { return group_elements_; }
 
   // Returns nothing if the index lacks the element. The result points into `name` and `buffer`.
   absl::StatusOr<std::optional<IndexEntry>> Find(absl::string_view name, std::string* buffer) const;
@@ -89,16 +93,17 @@ class CollectionIndex {
   // It must not change the index. REQUIRES: with skips, the order is ranked.
   absl::Status Walk(Order order, const KeyRange& range, Direction direction, uint64_t skips,
                     absl::FunctionRef<bool(const IndexEntry&)> visit) const;
-  // Returns the number of entries in a range of the ranked order. REQUIRES: there is one.
-  absl::StatusOr<uint64_t> Count(const KeyRange& range) const;
+  // Returns the number of entries in a range. REQUIRES: the order is ranked, or it is Order::kByConsumer and
+  // the range has both of its bounds.
+  absl::StatusOr<uint64_t> Count(Order order, const KeyRange& range) const;
 
   // These two return whether the index had the element.
   absl::StatusOr<bool> Put(const IndexEntry& entry);
   absl::StatusOr<bool> Remove(absl::string_view name);
 
-  // From now on, the changes of Order::kByScore wait for Settle, which applies them leaf by leaf. Until then,
-  // only Find, Put, Remove, AddStale, ReadStale and walks in the natural order may be used.
-  void DeferScores() { defers_scores_ = true; }
+  // From now on, the changes of the second order wait for Settle, which applies them leaf by leaf. Until
+  // then, only Find, Put, Remove, AddStale, ReadStale and walks in the natural order may be used.
+  void DeferSecondOrder() { defers_second_order_ = true; }
   absl::Status Settle(absl::FunctionRef<void()> on_change);
 
   // Makes all entries stale, and returns a tree key before them.
@@ -108,7 +113,7 @@ class CollectionIndex {
 
   struct StaleEntry {
     std::string tree_key;
-    std::optional<std::string> name;  // Unset: the entry belongs to Order::kByScore.
+    std::optional<std::string> name;  // Unset: the entry belongs to the second order.
     uint64_t counter = 0;
   };
   // Returns up to count_max stale entries from a tree key on; fewer if their names are long, none only at the
@@ -118,21 +123,26 @@ class CollectionIndex {
 
  private:
   CollectionIndex(const CollectionIndex& base, PageTree fork)
-      : kind_(base.kind_), generation_(base.generation_), size_(base.size_), tree_(std::move(fork)) {}
+      : kind_(base.kind_),
+        generation_(base.generation_),
+        size_(base.size_),
+        group_elements_(base.group_elements_),
+        tree_(std::move(fork)) {}
 
-  struct ScoreChange {
-    std::string tree_key;
+  struct SecondChange {
+    std::string tree_key;  // Empty: the element is not in the second order.
     bool is_removal;
   };
 
-  absl::Status ChangeScore(ScoreChange change);
+  absl::Status ChangeSecondOrder(SecondChange change);
 
   Value::Kind kind_;
   uint64_t generation_;
   uint64_t size_;
+  uint64_t group_elements_;
   PageTree tree_;
-  bool defers_scores_ = false;
-  std::vector<ScoreChange> deferred_;
+  bool defers_second_order_ = false;
+  std::vector<SecondChange> deferred_;
 };
 
 }  // namespace lamppost::kv

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::kv {
 namespace {
@@ -30,6 +31,7 @@ std::string EncodeCollectionState(const CollectionIndex::State& index, const Col
   out.reserve(kUsualBytes + index.tree.root.size());
   PutVarint(index.generation, &out);
   PutVarint(index.size, &out);
+  PutVarint(index.group_elements, &out);
   PutVarint(index.tree.last_number, &out);
   PutString(index.tree.root, &out);
   out.push_back(state.is_recounting ? 1 : 0);
@@ -59,10 +61,11 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   TimestampDecoder decoder(bytes);
   index->generation = decoder.Varint();
   index->size = decoder.Varint();
+  index->group_elements = decoder.Varint();
   PageTree::State tree;
   tree.last_number = decoder.Varint();
   tree.root = decoder.String();
-  if (!tree.IsValid()) return DamagedRecord("collection");
+  if (!tree.IsValid() || index->group_elements > index->size) return DamagedRecord("collection");
   index->tree = std::move(tree);
   state->is_recounting = decoder.Byte() != 0;
   if (only_for_reads && !state->is_recounting && decoder.ok()) return absl::OkStatus();
@@ -83,11 +86,13 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   return decoder.IsValid() ? absl::OkStatus() : DamagedRecord("collection");
 }
 
-// The version of an incremented element may hold another value than the one that it shows.
+// The version of an incremented element may hold another value than the one that it shows. A second
+// order needs the value, too.
 IndexEntry IndexEntryOf(absl::string_view name, const Version& version, const Value& shown,
                         Value::Kind kind) {
   const bool is_copied = shown.bytes.size() <= CollectionIndex::kCopiedBytesMax ||
-                         !version.amendments.empty() || kind == Value::Kind::kSortedSet;
+                         !version.amendments.empty() || kind == Value::Kind::kSortedSet ||
+                         IsGroupElement(kind, name);
   return {name, version.timestamp.counter, shown.kind,
           is_copied ? std::make_optional<absl::string_view>(shown.bytes) : std::nullopt};
 }

@@ -16,6 +16,7 @@
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/transaction_fixture.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -392,6 +393,59 @@ TEST_F(CollectionTest, AnEmptyStreamStays) {
     EXPECT_EQ(t->KindOf("k"), Kind::kStream);
     EXPECT_EQ(t->Open("k", Kind::kStream)->stream().last_id, 7);
   });
+}
+
+class GroupElementTest : public CollectionTest {
+ protected:
+  static Steps AddEntry(uint64_t id) {
+    return [=](Transaction* t) { t->Open("k", Kind::kStream)->Put(StreamEntryName(id), {Kind::kData, ""}); };
+  }
+  static Steps Deliver(uint64_t id, const std::string& consumer) {
+    const GroupElement pending{GroupElement::Kind::kPending, "g", consumer, id};
+    return [=](Transaction* t) { t->Open("k", Kind::kStream)->Put(pending.Name(), pending.ToValue()); };
+  }
+  static uint64_t PendingFor(const std::string& consumer, Transaction* t) {
+    return t->Open("k", Kind::kStream)
+        ->Count(Order::kByConsumer,
+                {ConsumerOrderKey("g", consumer, 0), ConsumerOrderKey("g", consumer, 99)});
+  }
+};
+
+TEST_F(GroupElementTest, AnEntryThatBothNodesDeliverHasOneConsumer) {
+  Transact(0, {AddEntry(1), AddEntry(2)});
+  Settle();
+  Transact(0, {Deliver(1, "a"), Deliver(2, "a")});
+  Transact(1, {Deliver(1, "b")});
+  ExpectConverged();
+  for (const testing::NodeIndex node : {0, 1}) {
+    Read(node, [](Transaction* t) {
+      EXPECT_EQ(t->Open("k", Kind::kStream)->size(), 2u);
+      EXPECT_EQ(PendingFor("a", t) + PendingFor("b", t), 2u);
+    });
+    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+  }
+}
+
+TEST_F(GroupElementTest, ALaterDeliveryDoesNotReviveADeletedStream) {
+  Transact(0, {AddEntry(1)});
+  Settle();
+  Transact(0, {DeleteKey()});
+  for (int i = 0; i < 5; ++i) Transact(1, {Deliver(1, "b")});
+  ExpectConverged();
+  for (const testing::NodeIndex node : {0, 1}) EXPECT_EQ(Shown(node, "k"), "absent");
+}
+
+TEST_F(GroupElementTest, AStreamThatIsCreatedAgainLacksLaterDeliveriesOfTheOldOne) {
+  Transact(0, {AddEntry(1)});
+  Settle();
+  Transact(0, {DeleteKey(), AddEntry(2)});
+  for (int i = 0; i < 5; ++i) Transact(1, {Deliver(1, "b")});
+  ExpectConverged();
+  for (const testing::NodeIndex node : {0, 1}) {
+    Read(node, [](Transaction* t) {
+      EXPECT_EQ(NamesOf(*t->Open("k", Kind::kStream), Order::kNatural), Texts{StreamEntryName(2)});
+    });
+  }
 }
 
 TEST_F(CollectionTest, PagesReturnEachFieldOnce) {

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::kv {
 namespace {
@@ -28,6 +29,11 @@ VersionVector NewestWrites(const CollectionState& state) {
 
 std::vector<Timestamp> WritesOf(const Version& element) {
   return element.amendments.empty() ? std::vector{element.timestamp} : ElementStateOf(element).Writes();
+}
+
+bool NamesAGroup(const ElementKey& element) {
+  return IsGroupElement(element.kind, element.name) &&
+         element.name[kStreamIdBytes] == static_cast<char>(GroupElement::Kind::kGroup);
 }
 
 void NoteStale(const std::string& tree_key, CollectionState* state) {
@@ -67,7 +73,7 @@ Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) 
   CollectionState state;
   if (is_stored) status_.Update(DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state));
   Loaded loaded{std::string(key), kind, {pages_, key, kind, std::move(index)}, std::move(state), is_stored};
-  loaded.index.DeferScores();
+  loaded.index.DeferSecondOrder();
   loaded.was_emptied = loaded.IsEmptied();
   loaded.needed_sweep = loaded.NeedsSweep();
   return last_loaded_ = &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
@@ -120,7 +126,7 @@ void Collections::Count(Loaded* collection, absl::string_view name, const Versio
   state_->live_bytes += bytes;
   if (!state.has_header) return;
   Show(*collection, part);
-  AnnounceGrowth(*collection);
+  if (!IsGroupElement(collection->kind, name)) AnnounceGrowth(*collection);
 }
 
 // Both numbers come from the disk, so damage can make them too low.
@@ -137,6 +143,7 @@ void Collections::AnnounceGrowth(const Loaded& collection) {
 void Collections::StartGeneration(Loaded* collection) {
   CollectionState& state = collection->state;
   Settle(collection);
+  if (state.has_header && collection->index.group_elements() > 0) AnnounceGrowth(*collection);
   if (collection->index.size() > 0) {
     NoteStale(collection->index.StartGeneration(), &state);
     state.stale_writes = NewestWrites(state);
@@ -150,6 +157,7 @@ void Collections::StartGeneration(Loaded* collection) {
 void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
                          const Timestamp& version) {
   if (!table_->key_changes()->has_events() || !collection->state.has_header) return;
+  if (IsGroupElement(collection->kind, name)) return;
   std::vector<KeyEvent>& events = table_->key_changes()->Of(collection->key).events;
   KeyEvent event{kind, collection->kind};
   const bool is_repeated = std::exchange(collection->reported, version) == version && !events.empty() &&
@@ -224,6 +232,7 @@ void Collections::OnElement(const ElementKey& element, bool was_tombstone, size_
   KeyChanges* const changes = table_->key_changes();
   KeyChange& change = changes->Of(collection->key);
   change.is_modified = true;  // Also if the element was dropped, and so has no new version.
+  if (NamesAGroup(element)) AnnounceGrowth(*collection);
   if (changes->has_events() && collection->IsEmptied()) change.events.push_back({KeyEvent::Kind::kDeleted});
 }
 
@@ -259,7 +268,7 @@ void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) 
   RepeatSweep();
   if (!has_header) return Hide(*collection, state.indexed_hash);
   Show(*collection, state.indexed_hash);
-  if (collection->index.size() == 0) return;
+  if (collection->index.size() == collection->index.group_elements()) return;
   AnnounceGrowth(*collection);
   Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
 }

@@ -12,6 +12,7 @@
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/write_log.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv::testing {
@@ -101,9 +102,25 @@ bool HasExactRanks(const CollectionIndex& index, Order order) {
   const absl::Status status = index.Walk(order, {}, Direction::kForward, 0, [&](const IndexEntry& entry) {
     const std::string key =
         order == Order::kByScore ? ScoreKey(entry.score, entry.name) : std::string(entry.name);
-    return index.Count({key, ""}).value_or(0) == index.size() - rank && ++rank > 0;
+    return index.Count(order, {key, ""}).value_or(0) == index.size() - rank && ++rank > 0;
   });
   return status.ok() && rank == index.size();
+}
+
+// Returns whether the index of a stream counts its group elements, and has each pending entry under its
+// consumer.
+bool HasExactGroups(const CollectionIndex& index) {
+  uint64_t group_elements = 0;
+  bool is_exact = true;
+  const auto visit = [&](const IndexEntry& entry) {
+    group_elements += IsGroupElement(Value::Kind::kStream, entry.name) ? 1 : 0;
+    const std::optional<GroupElement> element = ParseGroupElement(entry.name, entry.bytes.value_or(""));
+    if (!element || element->kind != GroupElement::Kind::kPending) return true;
+    const std::string key = ConsumerOrderKey(element->group, element->consumer, element->id);
+    return is_exact = index.Count(Order::kByConsumer, {key, key + '\0'}).value_or(0) == 1;
+  };
+  return index.Walk(Order::kNatural, {}, Direction::kForward, 0, visit).ok() && is_exact &&
+         group_elements == index.group_elements();
 }
 
 // Checks the state and the index of one collection, and removes their keys from `index_keys`. Adds the
@@ -161,6 +178,7 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
   counted->live_bytes += live_bytes;
   if (size != index.size()) return absl::StrCat("has ", size, " elements, but counts ", index.size());
   if (RankedOrderOf(kind) && !HasExactRanks(index, *RankedOrderOf(kind))) return "has a wrong rank";
+  if (kind == Value::Kind::kStream && !HasExactGroups(index)) return "indexes its groups wrongly";
   if (!rest.state().tree.root.empty()) return "has an index entry without an element";
   WriteBatch removals;
   rest.WriteTo(&removals);

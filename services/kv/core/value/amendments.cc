@@ -223,6 +223,9 @@ bool HasLiveAddition(const Sibling& side, const Cutoff& cutoff) {
 }
 
 // Returns the type with the latest write. Ends all others, so that they do not return.
+//
+// Suppose that A deletes a stream, and B later delivers one of its entries. B's additions have ended, but its
+// group elements are above the base. So a stream that has lost in this way needs to be ended, too.
 std::optional<Value> ChooseValue(std::optional<Value> string, const Pairs& pairs, Amendments* joined) {
   std::optional<Value> value = std::move(string);
   Timestamp latest = value ? LatestWrite(*joined) : Timestamp();
@@ -236,6 +239,10 @@ std::optional<Value> ChooseValue(std::optional<Value> string, const Pairs& pairs
   }
   for (const auto& [side, other] : pairs) {
     if (HasLiveAddition(side, joined->cutoff) && side.kind != value->kind)
+      joined->cutoff.Close(RaisedBy(side.version, {}));
+  }
+  for (const auto& [side, other] : pairs) {
+    if (side.kind == Value::Kind::kStream && !HasLiveAddition(side, joined->cutoff))
       joined->cutoff.Close(RaisedBy(side.version, {}));
   }
   if (value && IsCollection(value->kind)) joined->increments = {};
@@ -393,8 +400,7 @@ std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t cou
     amendments->size = decoder.Varint();
   }
   if (flags & kHasStream) {
-    constexpr size_t kIdBytes = 16;
-    amendments->stream = {StreamIdOf(decoder.Take(kIdBytes)), StreamIdOf(decoder.Take(kIdBytes)),
+    amendments->stream = {StreamIdOf(decoder.Take(kStreamIdBytes)), StreamIdOf(decoder.Take(kStreamIdBytes)),
                           decoder.Varint()};
   }
   if ((flags & kHasCollection) && !decoder.rest().empty()) {

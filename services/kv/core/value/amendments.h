@@ -40,7 +40,7 @@ struct Amendments {
   std::set<Timestamp> renewals;
   Increments increments;
 
-  // Of a collection. Additions are the writes of elements, other than removals, that no other one knew.
+  // Of a collection. Additions are the events with ChangeCollection::adds that no other one knew.
   std::set<Timestamp> additions;
   uint64_t size = 0;                // As its writer saw it. Only for merges; each node counts for itself.
   bool is_take = false;             // As in ChangeCollection, for the event of this version only.
@@ -69,7 +69,7 @@ Amendments AmendmentsOf(const Version& version);
 // an expired value, but clients see it like a deletion.
 bool IsEviction(const Version& version);
 // Whether a node has written the valid version by itself, as the result of MergeAmendments. Also true for a
-// header that only accompanies removals.
+// header whose event adds nothing.
 bool IsMerge(const Version& version);
 // Returns the valid version as the latest Put, Delete, renewal, increment or addition in it, with the present
 // expiry. The result has the same timestamp however often the version was merged or its expiry changed.

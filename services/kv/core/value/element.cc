@@ -197,6 +197,16 @@ std::string StreamIdText(absl::uint128 id) {
   return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
 }
 
+std::optional<absl::uint128> ParseStreamIdText(absl::string_view text) {
+  const size_t dash = text.find('-');
+  uint64_t ms = 0;
+  uint64_t sequence = 0;
+  if (dash == text.npos || !absl::SimpleAtoi(text.substr(0, dash), &ms) ||
+      !absl::SimpleAtoi(text.substr(dash + 1), &sequence))
+    return std::nullopt;
+  return absl::MakeUint128(ms, sequence);
+}
+
 std::string ScoreText(double score) {
   return ShortestText(score, Exponent::kIfShorter);
 }

@@ -11,6 +11,8 @@
 // | list       | see ListNames       | text or data                   |
 // | stream     | see StreamEntryName | the fields and values, as data |
 //
+// A stream also keeps its consumer groups as elements; see group_element.h.
+//
 // Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_ELEMENT_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_ELEMENT_H_
@@ -71,9 +73,11 @@ class ListNames {
 };
 
 // A stream id has its milliseconds in the high half, and its sequence number in the low half.
+inline constexpr size_t kStreamIdBytes = 16;
 std::string StreamEntryName(absl::uint128 id);
 absl::uint128 StreamIdOf(absl::string_view name);
 std::string StreamIdText(absl::uint128 id);  // Such as "1526-0".
+std::optional<absl::uint128> ParseStreamIdText(absl::string_view text);
 
 // The shortest text that gives the same number again, such as "1.5", "1e+30" or "-inf".
 std::string ScoreText(double score);

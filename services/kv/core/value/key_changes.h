@@ -54,7 +54,8 @@ struct KeyChange {
   bool is_written = false;
   // The same, except for an Operation::is_rewrite. Also set for a change without a new version.
   bool is_modified = false;
-  // It is a list, sorted set or stream that shows new elements.
+  // It is a list, sorted set or stream that shows new elements. Also set if a stream has lost a consumer
+  // group, whose readers must stop waiting.
   bool has_grown = false;
   // The expiry of a value that was removed or replaced after that time. 0: there was none.
   uint64_t expired_unix_ms = 0;

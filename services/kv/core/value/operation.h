@@ -98,8 +98,8 @@ struct ChangeFields {
 struct ChangeCollection {
   Value::Kind kind = Value::Kind::kMap;
   bool is_base = false;  // It deletes the previous value.
-  bool adds = false;     // It does more than remove elements.
-  uint64_t size = 0;     // Afterwards.
+  bool adds = false;     // It creates the collection, or writes elements other than group elements.
+  uint64_t size = 0;     // Afterwards, as Collection::size.
   StreamState stream = {};
   std::optional<ExpiryChange> expiry = {};
   bool is_take = false;  // Its removals stand for a deletion of the key; see Transaction::Delete.
