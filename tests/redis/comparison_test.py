@@ -10,7 +10,8 @@ import os
 import re
 import time
 
-from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
+from tests.redis.random_collections import FIRST_MS, group_words
+from tests.redis.random_commands import DATABASES, FUTURE_MS, TYPES, Generator, command, reads_of
 from tests.redis.random_watches import CLIENTS, Expiry, Watchers
 from tests.redis.resp import NULL_ARRAY, Connection, Error, Other, encode
 from tests.redis.servers import Redis, ServerTest, wait_until_in_sync
@@ -71,6 +72,30 @@ def without_layout(stream_info):
             if name in STREAM_INFO_OF_7_0]
 
 
+def without_times(reply, times_ms):
+    """Moves the times of consumers and pending entries from a reply into the list."""
+    if isinstance(reply, dict):
+        return dict(pairs_of(without_times([word for pair in reply.items() for word in pair], times_ms)))
+    if not isinstance(reply, list):
+        return reply
+    is_pending_entry = len(reply) in (3, 4) and shape(reply[-2:]) == [int, int]
+    rest = []
+    for i, item in enumerate(reply):
+        is_time = i == len(reply) - 2 if is_pending_entry else i > 0 and reply[i - 1] in (b"idle", b"seen-time")
+        times_ms += [item] * is_time
+        rest.append("time" if is_time else without_times(item, times_ms))
+    return rest
+
+
+def is_same_group_info(request, expected, actual, tolerance_ms):
+    """A consumer that finds none of its pending entries is seen only once a second."""
+    times_ms = [], []
+    replies = [without_times(reply, times) for reply, times in zip((expected, actual), times_ms)]
+    if request.name == "XINFO" and request.words[1].upper() == b"STREAM":
+        replies = [without_layout(reply) for reply in replies]
+    return replies[0] == replies[1] and all(abs(a - b) <= tolerance_ms + 1000 for a, b in zip(*times_ms))
+
+
 def is_same_sample(request, expected, actual):
     """Only a sample that is larger than the collection is not random."""
     if shape(expected) != shape(actual) or request.words[2:3] != [b"100"]:
@@ -111,9 +136,9 @@ def is_equivalent(request, expected, actual, tolerance_ms):
         return with_numbers(in_order(name, expected)) == with_numbers(in_order(name, actual))
     if name.startswith(("Z", "BZ")):
         return with_numbers(expected) == with_numbers(actual)
-    # A node stores streams in another way.
-    if name == "XINFO":
-        return without_layout(expected) == without_layout(actual)
+    # A node stores streams in another way, and the servers deliver an entry at different moments.
+    if name in ("XINFO", "XPENDING"):
+        return is_same_group_info(request, expected, actual, tolerance_ms)
     # The servers run a command at different moments, and a node's expiries end with the year 9999.
     if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"):
         return is_same_expiry(name, expected, actual, tolerance_ms)
@@ -203,6 +228,25 @@ class Comparison:
                              (index, words, expected, actual, history))
 
 
+class GroupComparison(Comparison):
+    """Nearly all commands concern the consumer groups of two streams, so that many entries are pending."""
+
+    def run(self):
+        self.generator.keys = self.generator.keys[:2]
+        self.generator.type_weights = [200 * (each is group_words) for each in TYPES]
+        super().run()
+
+    def run_round(self):
+        g = self.generator
+        g.stream_ms += 1
+        for key in g.keys:
+            self.step(0, [*[command("DEL", key)] * g.chance(0.05), command("XGROUP", "CREATE", key, "g", 0, "MKSTREAM"),
+                          *[command("XADD", key, f"{FIRST_MS + g.stream_ms}-{i}", "f", "v") for i in range(3)],
+                          command("XREADGROUP", "GROUP", "g", g.pick("a", "b"), "COUNT", g.pick(0, 2),
+                                  "STREAMS", key, ">")])
+        super().run_round()
+
+
 class WatchComparison(Comparison):
     """Several clients watch and change the same keys. Each EXEC must succeed exactly if it does at Redis."""
 
@@ -263,6 +307,14 @@ class ComparisonTest(ServerTest):
 
     def test_random_commands_with_resp3(self):
         self.compare_random_commands(3)
+
+    def test_random_commands_on_consumer_groups(self):
+        self.seeds = max(self.seeds // 2, 5)
+        for protocol in (2, 3) if self.is_redis_7_0 else ():
+            history = self.compare_random_commands(protocol, GroupComparison)
+            effective = {words[0].upper() for _, words, reply in history
+                         if reply and not isinstance(reply, (Error, Other)) and reply != "QUEUED"}
+            self.assertLessEqual(set(b"XGROUP XREADGROUP XACK XPENDING XCLAIM XAUTOCLAIM XSETID".split()), effective)
 
     def test_each_command_has_the_flags_and_keys_that_it_has_in_redis(self):
         if not self.is_redis_7_0:

@@ -163,11 +163,17 @@ class FullDiskTest(HealthTest):
         a, b = self.start("AB")
         client = self.connect(a)
         client.pipeline(*(f"SET k{i} v" for i in range(9)), "HSET h a 1 b 2 c 3", "SADD s a b", "SET p:1 v")
+        client.pipeline("XADD p:2 1 f v", "XADD p:2 2 f v", "XGROUP CREATE p:2 g 0",
+                        "XREADGROUP GROUP g c STREAMS p:2 >")
         wait_until_converged([a, b])
         for node in a, b:
             node.add_ballast(RESERVE_BYTES // 8)
         self.assertEqual(client.pipeline("DEL k0", "UNLINK k1", "GETDEL k2", "EXPIRE k3 0", "HDEL h a", "SREM s a"),
                          [1, 1, b"v", 1, 1, 1])
+        self.assert_error(client.call("XCLAIM", "p:2", "g", "d", 0, 1), "MISCONF ")
+        self.assertEqual(client.pipeline("XACK p:2 g 1", "XGROUP DELCONSUMER p:2 g c", "XGROUP DESTROY p:2 g"),
+                         [1, 1, 1])
+        wait_for("B to store these removals", lambda: b.call("XINFO", "GROUPS", "p:2") == [])
         self.assertEqual(client.pipeline("MULTI", "DEL k4", "HDEL h b", "EXEC")[-1], [1, 1])
         self.assert_error(client.pipeline("MULTI", "DEL k5", "SET new v", "EXEC")[-1], "MISCONF ")
         a.cli("del", "k6")

@@ -1,6 +1,6 @@
 """The commands on hashes, sets, lists, sorted sets and streams for the Generator of random_commands.py.
 
-Each of the five functions at the end returns the words of one command. `g` is the Generator.
+Each of the functions at the end returns the words of one command. `g` is the Generator.
 """
 
 NO_FLOATS = ["", "abc", "nan", " 1", "1 ", "1,5", "1e", "--1", b"1\0", "1e99999"]
@@ -11,6 +11,7 @@ FRACTIONS = [0, 1, -1, "0.5", "-0.25", "1e3", "+2.125", "010"]
 # A stream's ids are in the future, so that the ids after them do not depend on the time.
 FIRST_MS = 9_000_000_000_000
 ID_PART_MAX = 2**64 - 1
+HOUR_MS = 3_600_000
 NO_IDS = ["", "abc", "1-", "-1", "1-2-3", "1.5", "1--1", "1-x", "*-1", ID_PART_MAX + 1, f"1-{ID_PART_MAX + 1}"]
 
 
@@ -258,4 +259,59 @@ def stream_words(g):
                           *optional(g, word(g, "FULL"), *optional(g, "COUNT", count(g)))],
     }, blocking={
         "XREAD XREAD": lambda: stream_read(g, "BLOCK", rarely(g, 2, -1, "abc", "1.5")),
+    })
+
+
+def group_words(g):
+    """An entry is idle for no time or for hours, so all servers agree on which ones a claim takes."""
+    def group():
+        return rarely(g, g.pick("g", "g", "g", "ga"), "", b"g\0", b"\xff" * 200)
+
+    def consumer():
+        return rarely(g, g.pick("a", "b", "ab", ""), b"a\0", b"\xff" * 3000)
+
+    def place():
+        return [g.key(), group()]
+
+    def ids():
+        return g.some(lambda: [stream_id(g)], 1, 6)
+
+    def position():
+        return [g.pick(0, 0, "$", stream_id(g)), *options(g, ["ENTRIESREAD", count(g)])]
+
+    def idle_min():
+        return rarely(g, g.pick(0, 0, HOUR_MS // 2, 3 * HOUR_MS // 2), -1, "abc", 2**63 - 1)
+
+    def read(*block):
+        names = g.some(lambda: [g.key()], 1, g.pick(1, 1, 3))
+        return [*rarely(g, [g.any_case("GROUP"), group(), consumer()], ["COUNT", 1, "NOACK"]),
+                *options(g, ["COUNT", count(g)], ["COUNT", 1], ["COUNT", 2], "NOACK"), *block, word(g, "STREAMS"),
+                *names, *[g.pick(">", ">", ">", 0, stream_id(g)) for _ in names]]
+
+    def claim_options():
+        return options(g, "FORCE", "JUSTID", ["IDLE", rarely(g, g.pick(1, 2) * HOUR_MS, -5, "abc", 2**62)],
+                       ["TIME", rarely(g, 1_000_000, -1, "abc", FIRST_MS)], ["RETRYCOUNT", count(g)],
+                       ["LASTID", stream_id(g)])
+
+    if not g.is_for_redis_7_0 or g.chance(0.15):
+        # These streams grow beyond a block, whose size a node only estimates.
+        return ["=" if each == "~" else each for each in stream_words(g)]
+    return choose(g, {
+        "XADD " * 8: lambda: [g.key(), new_id(g), "f", "v"],
+        "XGROUP " * 3: lambda: [g.any_case("CREATE"), *place(), *position(), *optional(g, word(g, "MKSTREAM"))],
+        "XGROUP " * 2: lambda: g.pick(["SETID", *place(), *position()], ["DESTROY", *place()],
+                                      ["CREATECONSUMER", *place(), consumer()], ["DELCONSUMER", *place(), consumer()]),
+        "XREADGROUP " * 6: read,
+        "XACK XACK": lambda: [*place(), *ids()],
+        "XPENDING": place,
+        "XPENDING XPENDING": lambda: [*place(), *optional(g, word(g, "IDLE"), idle_min()), *id_range(g), count(g),
+                                      *optional(g, consumer())],
+        "XCLAIM " * 3: lambda: [*place(), consumer(), idle_min(), *ids(), *claim_options()],
+        "XAUTOCLAIM XAUTOCLAIM": lambda: [*place(), consumer(), idle_min(), id_range(g)[0],
+                                          *options(g, ["COUNT", count(g)], "JUSTID")],
+        "XSETID": lambda: [g.key(), stream_id(g), *options(g, ["ENTRIESADDED", g.pick(0, 3, 20, -1, "abc")],
+                                                           ["MAXDELETEDID", stream_id(g)])],
+        "XINFO XINFO": lambda: g.pick([g.any_case("GROUPS"), g.key()], [g.any_case("CONSUMERS"), *place()]),
+    }, blocking={
+        "XREADGROUP XREADGROUP": lambda: read("BLOCK", rarely(g, 2, -1, "abc")),
     })

@@ -6,7 +6,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - Keys, values and transactions are within the limits of a node.
 - A transaction contains only data commands, SELECT, PING, ECHO, TIME and UNWATCH.
 - The ids of new stream entries are given, unless the node has no peer.
-- XINFO has the subcommand STREAM and a key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
+- XINFO has a known subcommand and its key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
 - SORT has neither BY nor GET, and ALPHA only with STORE, because Redis then compares bytes.
 - A bit offset is within the limit of a value.
@@ -18,7 +18,7 @@ A node follows Redis 7.0. For any other server, the commands also stay clear of 
 - AUTH fails inside a pipeline, where Redis 8 omits the reply.
 - A transaction contains MULTI or WATCH, after which Valkey discards it.
 - LIMIT has a negative offset, for which Valkey can return members. XREAD has the id +, which is new in Redis 7.4.
-- The bit commands and scripts, whose checks and errors have changed since; also COPY and SORT.
+- The bit commands, consumer groups and scripts, whose checks and errors have changed since; also COPY and SORT.
 - GETEX has an invalid expiry, which Valkey checks before the key.
 - A command blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """
@@ -53,7 +53,7 @@ AFTER_9999_MS = 2**62
 PAST = [1, 1_000_000]
 # These also run within scripts. Their replies are exactly those of Redis.
 SCRIPTED = {"GET", "MGET", "INCR", "APPEND", "DEL", "EXISTS", "HSET", "HMGET", "LPUSH", "LPOP", "LRANGE", "XRANGE",
-            "DBSIZE", "PFADD", "PFMERGE"}
+            "DBSIZE", "PFADD", "PFMERGE", "XACK", "XCLAIM", "XAUTOCLAIM"}
 
 
 @dataclasses.dataclass
@@ -376,4 +376,5 @@ class Generator:
 
 
 TYPES = [Generator.string_words, random_collections.hash_words, random_collections.set_words,
-         random_collections.list_words, random_collections.sorted_set_words, random_collections.stream_words]
+         random_collections.list_words, random_collections.sorted_set_words, random_collections.stream_words,
+         random_collections.group_words]

@@ -190,6 +190,7 @@ absl::Span<const Command> MapCommands();  // Hashes and sets.
 absl::Span<const Command> ListCommands();
 absl::Span<const Command> SortedSetCommands();
 absl::Span<const Command> StreamCommands();
+absl::Span<const Command> GroupCommands();  // The consumer groups of streams.
 absl::Span<const Command> KeyCommands();
 absl::Span<const Command> BitCommands();
 absl::Span<const Command> HyperLogLogCommands();
@@ -197,6 +198,7 @@ absl::Span<const Command> ScriptCommands();
 absl::Span<const Command> PubSubCommands();
 absl::Span<const Command> ServerCommands();
 void Sort(const Call& call);
+void XInfo(const Call& call);
 
 inline constexpr uint64_t kStepNs = 300;  // The time of a step of a Transaction.
 

@@ -10,7 +10,8 @@ namespace lamppost::kv::redis {
 CommandTable::CommandTable(std::vector<Command> first_commands) : commands_(std::move(first_commands)) {
   for (const absl::Span<const Command> group :
        {StringCommands(), MapCommands(), ListCommands(), SortedSetCommands(), StreamCommands(), KeyCommands(),
-        BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands(), ServerCommands()})
+        BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands(), ServerCommands(),
+        GroupCommands()})
     commands_.insert(commands_.end(), group.begin(), group.end());
   for (Command& command : commands_) {
     if (command.run == nullptr) command.flags |= Command::kNeedsSession;

@@ -295,10 +295,12 @@ void Memory(const Call& call) {
     const Collection* const collection = call.transaction.Open(key, item->value.kind);
     int64_t samples = 0;
     uint64_t sampled_bytes = 0;
-    collection->Walk([&](const Collection::Element& element) {
-      sampled_bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
-      return ++samples != *samples_max;
-    });
+    collection->Walk(Order::kNatural, collection->CountedRange(), Direction::kForward,
+                     [&](const Collection::Element& element) {
+                       sampled_bytes += kBytesForARecord + key.size() + element.name().size() +
+                                        element.value().bytes.size();
+                       return ++samples != *samples_max;
+                     });
     if (samples > 0) bytes += sampled_bytes * collection->size() / samples;
   }
   call.reply.Integer(static_cast<int64_t>(bytes));

@@ -150,9 +150,10 @@ void BlockedClients::End(BlockedCommand* command) {
   }
 }
 
-// The rest of a line need not run if its key is empty again.
+// The rest of a line need not run if its key is empty again. But the readers of a consumer group must learn
+// that their stream is gone.
 void BlockedClients::SkipEmptyLine(Transaction* transaction) {
-  if (grown_.empty()) return;
+  if (grown_.empty() || grown_.front().second == Value::Kind::kStream) return;
   const auto line = lines_.find(grown_.front());
   if (line != lines_.end() && transaction->KindOf(line->first.first) != line->first.second)
     line->second.next.reset();
