@@ -62,7 +62,7 @@ class FindingsTest(MovingTest):
         self.connect(self.redis).call("SUBSCRIBE", "__sentinel__:hello")
         self.start_redis("--replicaof", "127.0.0.1", self.redis.redis_port, "--dir", self.folder())
         wait_for("the replica", lambda: b"connected_slaves:1" in self.source.call("INFO"))
-        expected = {"jobs", "geo sets", "user app", "notify-keyspace-events xE", "client-side caching", "Sentinel",
+        expected = {"geo sets", "user app", "notify-keyspace-events xE", "client-side caching", "Sentinel",
                     "replicas"}
         library = "#!lua name=shop\nredis.register_function('one', function() return 1 end)"
         # Only some servers have these features.
@@ -75,8 +75,7 @@ class FindingsTest(MovingTest):
         left_out = ["vectors"] if succeeds(self.source, "VADD vectors VALUES 2 1 0 a") else []
         summary = self.move("import", self.redis, exit_code=7)
         self.assertCountEqual([each["subject"] for each in summary["differs"]], expected)
-        self.assertIn({"subject": "jobs", "reason": "lacks the consumer group workers: a node has none; "
-                                                    "pending entries: 1"}, summary["differs"])
+        self.assertEqual(self.node.call("XPENDING", "jobs", "workers"), [1, b"1-1", b"1-1", [[b"w", b"1"]]])
         self.assertEqual([each["key"] for each in summary["left_out"]], left_out)
         self.assertEqual((summary["not_checked"], summary["keys_written"]), ([], 6))
         self.assertLessEqual(expected, self.findings("import", self.redis, "--dry-run").keys())

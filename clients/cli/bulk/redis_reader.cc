@@ -7,7 +7,6 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "absl/types/span.h"
 #include "clients/cli/io/elements_json.h"
@@ -16,6 +15,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/databases.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/protocol/stream_entry.h"
 
@@ -67,11 +67,12 @@ void AddElementsOfReply(const std::string& type, const RedisReply& reply, kv::v1
   const std::vector<RedisReply>& words = reply.elements;
   const size_t step = type == "hash" || type == "zset" ? 2 : 1;
   for (size_t i = 0; i + step <= words.size(); i += step) {
+    if (type == "stream" && words[i].elements.size() != 2) continue;  // A pending entry.
     kv::v1::Element* const element = elements->add_elements();
     if (type == "hash" || type == "set") element->set_name(kv::StoredField(words[i].text));
     if (type == "zset") element->set_name(words[i].text);
     if (type != "set" && type != "stream") *element->mutable_value() = TextOrData(words[i + step - 1].text);
-    if (type != "stream" || words[i].elements.size() != 2) continue;
+    if (type != "stream") continue;
     std::vector<std::string> fields_and_values;
     for (const RedisReply& word : words[i].elements[1].elements) fields_and_values.push_back(word.text);
     element->set_name(words[i].elements[0].text);
@@ -81,12 +82,8 @@ void AddElementsOfReply(const std::string& type, const RedisReply& reply, kv::v1
 
 // Returns nothing after the highest id. Before Redis 6.2, XRANGE cannot exclude its start.
 std::optional<std::string> NextStreamId(absl::string_view id) {
-  const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(id, '-');
-  uint64_t ms = 0;
-  uint64_t sequence = 0;
-  if (!absl::SimpleAtoi(parts.first, &ms) || !absl::SimpleAtoi(parts.second, &sequence)) return std::nullopt;
-  if (++sequence == 0 && ++ms == 0) return std::nullopt;
-  return absl::StrCat(ms, "-", sequence);
+  const absl::uint128 next = kv::ParseStreamIdText(id).value_or(absl::Uint128Max()) + 1;
+  return next == 0 ? std::nullopt : std::make_optional(kv::StreamIdText(next));
 }
 
 // Whether two replies of PEXPIRETIME, or of PTTL at most `elapsed` apart, show the same expiry.
@@ -263,13 +260,17 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   Key& key = keys_.front();
   const bool is_list = key.type == "list";
   const bool is_stream = key.type == "stream";
-  const size_t count =
-      std::clamp<size_t>(kPartBytes * key.elements / std::max<size_t>(key.bytes, 1), 1, kPartElementsMax);
+  const size_t count = !key.groups.empty()
+                           ? kPartElementsMax
+                           : std::clamp<size_t>(kPartBytes * key.elements / std::max<size_t>(key.bytes, 1), 1,
+                                                kPartElementsMax);
   uint64_t offset = 0;
   RedisCommand read = {FindRedisType(key.type)->part, key.name, *key.position};
   if (is_list && absl::SimpleAtoi(*key.position, &offset)) read.push_back(absl::StrCat(offset + count - 1));
   if (is_stream) read.push_back("+");
   if (!is_list) read.insert(read.end(), {"COUNT", absl::StrCat(count)});
+  if (!key.groups.empty())
+    read = {"XPENDING", key.name, key.groups.front(), *key.position, "+", absl::StrCat(count)};
   std::vector<RedisCommand> commands = {ExpiryCommand(key)};
   if (offset > 0) commands.push_back({"LINDEX", key.name, absl::StrCat(offset - 1)});
   commands.push_back(std::move(read));
@@ -296,6 +297,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
     if (++key.attempts <= kAttemptsForAKeyMax) {
       key.position = "0";
       key.previous.reset();
+      key.groups.clear();
       return entries;
     }
     if (key.attempts == kAttemptsForAKeyMax + 1) {
@@ -310,9 +312,8 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   key.position.reset();
   if (has_cursor && reply.elements[0].text != "0") key.position = reply.elements[0].text;
   if (is_list && is_full) key.position = absl::StrCat(offset + count);
-  if (is_stream && is_full) key.position = NextStreamId(elements.elements().rbegin()->name());
-  if (is_stream && !key.position) {
-    if (absl::Status status = FinishStream(key.name, &*entry); !status.ok()) return status;
+  if (is_stream) {
+    if (absl::Status status = ContinueStream(reply, count, &key, &*entry); !status.ok()) return status;
   }
   if (key.position) entry->part = LinePart::kInner;
   // A part can be empty. The last one is needed nevertheless, because it counts the key.
@@ -329,8 +330,34 @@ absl::Time RedisReader::ExpiryOf(const RedisReply& ttl) const {
   return (is_absolute_ ? absl::UnixEpoch() : redis_->last_sent()) + absl::Milliseconds(ttl.integer);
 }
 
-absl::Status RedisReader::FinishStream(const std::string& name, RedisEntry* entry) {
-  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({{"XINFO", "STREAM", name}});
+uint64_t RedisReader::IdleSinceUnixMs(int64_t idle_ms) const {
+  return static_cast<uint64_t>(std::max<int64_t>(absl::ToUnixMillis(redis_->last_sent()) - idle_ms, 0));
+}
+
+absl::Status RedisReader::ContinueStream(const RedisReply& reply, size_t count, Key* key, RedisEntry* entry) {
+  const bool has_pending = !key->groups.empty();
+  for (const RedisReply& item : reply.elements) {
+    const std::vector<RedisReply>& row = item.elements;
+    if (!has_pending || row.size() != 4) continue;
+    AddGroupElement({kv::GroupElement::Kind::kPending, key->groups.front(), row[1].text,
+                     kv::ParseStreamIdText(row[0].text).value_or(0), IdleSinceUnixMs(row[2].integer),
+                     static_cast<uint64_t>(row[3].integer)},
+                    entry->operation.mutable_load()->mutable_elements());
+  }
+  if (reply.elements.size() == count && !reply.elements.back().elements.empty())
+    key->position = NextStreamId(reply.elements.back().elements[0].text);
+  if (key->position) return absl::OkStatus();
+  if (has_pending) {
+    key->groups.pop_front();
+  } else if (absl::Status status = AddCountersAndGroups(key, entry); !status.ok()) {
+    return status;
+  }
+  if (!key->groups.empty()) key->position = "0";
+  return absl::OkStatus();
+}
+
+absl::Status RedisReader::AddCountersAndGroups(Key* key, RedisEntry* entry) {
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({{"XINFO", "STREAM", key->name}});
   if (!replies.ok()) return replies.status();
   const RedisReply& info = replies->front();
   if (info.is_error) {
@@ -346,13 +373,45 @@ absl::Status RedisReader::FinishStream(const std::string& name, RedisEntry* entr
   if (info.Member("pids-tracked").integer > 0)
     entry->differences.push_back("lacks the ids of its idempotent producers: XADD has no IDMP at a node");
   if (info.Member("groups").integer == 0) return absl::OkStatus();
-  const absl::StatusOr<std::vector<RedisReply>> groups = redis_->Pipeline({{"XINFO", "GROUPS", name}});
+  return AddGroups(key, entry);
+}
+
+// Reads the position of a group before its pending entries. If a consumer receives an entry in between, the
+// copy repeats that entry instead of skipping it.
+absl::Status RedisReader::AddGroups(Key* key, RedisEntry* entry) {
+  using Kind = kv::GroupElement::Kind;
+  const auto list = [&](const RedisCommand& command) -> absl::StatusOr<std::vector<RedisReply>> {
+    absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({command});
+    if (!replies.ok()) return replies;
+    if (replies->front().is_error)
+      entry->differences.push_back("may lack consumer groups or consumers; " +
+                                   Rejected("XINFO", replies->front().text));
+    return std::move(replies->front().elements);
+  };
+  kv::v1::Elements* const elements = entry->operation.mutable_load()->mutable_elements();
+  const absl::StatusOr<std::vector<RedisReply>> groups = list({"XINFO", "GROUPS", key->name});
   if (!groups.ok()) return groups.status();
-  if (groups->front().is_error) entry->differences.push_back("lacks its consumer groups: a node has none");
-  for (const RedisReply& group : groups->front().elements) {
-    entry->differences.push_back(
-        absl::StrCat("lacks the consumer group ", group.Member("name").text,
-                     ": a node has none; pending entries: ", group.Member("pending").integer));
+  for (const RedisReply& group : *groups) {
+    const std::string& name = group.Member("name").text;
+    const RedisReply& read = group.Member("entries-read");
+    // Before Redis 7, the member is missing.
+    const bool knows_count = !read.is_nil && !elements->stream().max_deleted_id().empty();
+    AddGroupElement(
+        {.kind = Kind::kGroup,
+         .group = name,
+         .id = kv::ParseStreamIdText(group.Member("last-delivered-id").text).value_or(0),
+         .count = knows_count ? static_cast<uint64_t>(read.integer) : kv::GroupElement::kUnknownCount},
+        elements);
+    if (group.Member("pending").integer > 0) key->groups.push_back(name);
+    const absl::StatusOr<std::vector<RedisReply>> consumers = list({"XINFO", "CONSUMERS", key->name, name});
+    if (!consumers.ok()) return consumers.status();
+    for (const RedisReply& consumer : *consumers) {
+      AddGroupElement({.kind = Kind::kConsumer,
+                       .group = name,
+                       .consumer = consumer.Member("name").text,
+                       .unix_ms = IdleSinceUnixMs(consumer.Member("idle").integer)},
+                      elements);
+    }
   }
   return absl::OkStatus();
 }

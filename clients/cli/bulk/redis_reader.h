@@ -63,6 +63,8 @@ class RedisReader {
     std::string problem = {};
     // Set if the key comes in parts: the cursor, offset or id at which the next part begins.
     std::optional<std::string> position = {};
+    // The consumer groups whose pending entries are the remaining parts of a stream.
+    std::deque<std::string> groups = {};
     bool has_parts = false;             // A part has been returned.
     int attempts = 1;                   // To read all parts.
     std::optional<Part> previous = {};  // The latest part of the present attempt.
@@ -78,8 +80,13 @@ class RedisReader {
   // Fetches the next part of the first key.
   absl::StatusOr<std::vector<RedisEntry>> FetchPart();
   absl::Time ExpiryOf(const RedisReply& ttl) const;
-  // Completes the last part of a stream with its counters and its differences.
-  absl::Status FinishStream(const std::string& name, RedisEntry* entry);
+  // Completes a part of a stream, and sets the position of the next one. The last entries come with the
+  // counters, the groups and their consumers. The pending entries follow. `reply` has at most `count` items.
+  absl::Status ContinueStream(const RedisReply& reply, size_t count, Key* key, RedisEntry* entry);
+  absl::Status AddCountersAndGroups(Key* key, RedisEntry* entry);
+  absl::Status AddGroups(Key* key, RedisEntry* entry);
+  // Returns the time that an idle time in the latest replies began.
+  uint64_t IdleSinceUnixMs(int64_t idle_ms) const;
   // Adds a difference to each hash that has fields with an expiry of their own.
   absl::Status FindFieldExpiries(std::vector<RedisEntry>* entries);
   // Converts the replies to ExpiryCommand and to a command that reads the key. Returns nothing if the key has

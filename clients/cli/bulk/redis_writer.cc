@@ -14,6 +14,7 @@
 #include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/value/databases.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/redis/protocol/stream_entry.h"
 
 namespace lamppost::cli {
@@ -25,28 +26,21 @@ const std::string& StringOf(const kv::v1::Value& value) {
   return value.has_data() ? value.data() : value.text();
 }
 
-// A page has about 1 MiB, so its elements fit into one command. Only XADD takes a single element.
-std::vector<RedisCommand> CommandsThatAdd(const std::string& name, const kv::v1::Elements& elements) {
+// A page has about 1 MiB, so its elements fit into one command. REQUIRES: it is not of a stream.
+RedisCommand CommandThatAdds(const std::string& name, const kv::v1::Elements& elements) {
   const kv::v1::ValueType type = elements.type();
-  const char* const verb = type == kv::v1::VALUE_TYPE_MAP      ? "HSET"
-                           : type == kv::v1::VALUE_TYPE_SET    ? "SADD"
-                           : type == kv::v1::VALUE_TYPE_LIST   ? "RPUSH"
-                           : type == kv::v1::VALUE_TYPE_STREAM ? "XADD"
-                                                               : "ZADD";
-  std::vector<RedisCommand> commands;
+  const char* const verb = type == kv::v1::VALUE_TYPE_MAP    ? "HSET"
+                           : type == kv::v1::VALUE_TYPE_SET  ? "SADD"
+                           : type == kv::v1::VALUE_TYPE_LIST ? "RPUSH"
+                                                             : "ZADD";
+  RedisCommand words = {verb, name};
   for (const kv::v1::Element& element : elements.elements()) {
-    if (commands.empty() || type == kv::v1::VALUE_TYPE_STREAM) commands.push_back({verb, name});
-    RedisCommand& words = commands.back();
-    const std::string& value = StringOf(element.value());
     if (type == kv::v1::VALUE_TYPE_MAP || type == kv::v1::VALUE_TYPE_SET)
       words.push_back(kv::ParseStoredField(element.name()));
-    if (type != kv::v1::VALUE_TYPE_SET && type != kv::v1::VALUE_TYPE_STREAM) words.push_back(value);
-    if (type == kv::v1::VALUE_TYPE_SORTED_SET || type == kv::v1::VALUE_TYPE_STREAM)
-      words.push_back(element.name());
-    if (type != kv::v1::VALUE_TYPE_STREAM) continue;
-    for (const absl::string_view word : kv::redis::DecodeStreamEntry(value)) words.emplace_back(word);
+    if (type != kv::v1::VALUE_TYPE_SET) words.push_back(StringOf(element.value()));
+    if (type == kv::v1::VALUE_TYPE_SORTED_SET) words.push_back(element.name());
   }
-  return commands;
+  return words;
 }
 
 }  // namespace
@@ -83,7 +77,7 @@ absl::Status RedisWriter::Add(const std::string& name, const kv::v1::GetResponse
   const bool is_emptied = page.has_elements() && page.elements().elements().empty();
   if (is_emptied && page.elements().type() != kv::v1::VALUE_TYPE_STREAM) return absl::OkStatus();
   Queue({"UNLINK", name});
-  QueueValue(name, page, /*earlier=*/0);
+  QueueValue(name, page);
   QueueExpiry(name, page);
   names_.push_back(name);
   return names_.size() >= kBatchOperationsMax || queue_bytes_ >= kBatchBytesMax ? Flush() : absl::OkStatus();
@@ -94,7 +88,7 @@ absl::Status RedisWriter::AddToTemporaryKey(const std::string& name, const kv::v
   const uint64_t earlier = temporary_elements_;
   temporary_elements_ += page.elements().elements_size();
   Queue({"EXISTS", temporary_name_});
-  QueueValue(temporary_name_, page, earlier);
+  QueueValue(temporary_name_, page);
   Queue({"EXPIRE", temporary_name_, kTemporaryKeySeconds});
   const absl::StatusOr<std::vector<RedisReply>> replies = RunQueue();
   if (!replies.ok()) return replies.status();
@@ -115,6 +109,8 @@ absl::Status RedisWriter::AddToTemporaryKey(const std::string& name, const kv::v
 }
 
 absl::Status RedisWriter::Discard() {
+  stream_entries_ = 0;
+  stream_groups_.clear();
   if (std::exchange(temporary_elements_, 0) == 0 || is_dry_run_) return absl::OkStatus();
   // A full Redis rejects every command of a transaction.
   return redis_->Call({"UNLINK", temporary_name_}).status();
@@ -133,18 +129,62 @@ absl::Status RedisWriter::Flush() {
   return absl::OkStatus();
 }
 
-void RedisWriter::QueueValue(const std::string& name, const kv::v1::GetResponse& page, uint64_t earlier) {
+void RedisWriter::QueueValue(const std::string& name, const kv::v1::GetResponse& page) {
   if (!page.has_elements()) return Queue({"SET", name, StringOf(page.value())});
-  for (RedisCommand& command : CommandsThatAdd(name, page.elements())) Queue(std::move(command));
-  if (page.elements().type() != kv::v1::VALUE_TYPE_STREAM || !page.next_page_token().empty()) return;
-  const uint64_t entries = earlier + page.elements().elements_size();
-  if (entries == 0) Queue({"XADD", name, "MAXLEN", "0", "0-1", "", ""});  // Creates an empty stream.
+  if (page.elements().type() == kv::v1::VALUE_TYPE_STREAM) return QueueStream(name, page);
+  if (!page.elements().elements().empty()) Queue(CommandThatAdds(name, page.elements()));
+}
+
+// The group elements precede the entries, so the stream is still empty, and its last id is 0-0.
+//
+// Redis lets only a present entry become pending, but the entry may have been deleted. So each pending entry
+// gets a stand-in for a moment.
+void RedisWriter::QueueGroupElement(const std::string& name, const kv::GroupElement& element,
+                                    uint64_t entries_added) {
+  using Kind = kv::GroupElement::Kind;
+  const std::string id = kv::StreamIdText(element.id);
+  const std::string count = absl::StrCat(static_cast<int64_t>(element.count));
+  if (element.kind == Kind::kGroup) {
+    stream_groups_.insert(element.group);
+    Queue({"XGROUP", "CREATE", name, element.group, id, "MKSTREAM"});
+    if (!has_stream_counters_) return;
+    Queue({"XSETID", name, "0-0", "ENTRIESADDED", absl::StrCat(entries_added)});  // It can limit ENTRIESREAD.
+    return Queue({"XGROUP", "SETID", name, element.group, id, "ENTRIESREAD", count});
+  }
+  if (!stream_groups_.contains(element.group)) return;  // A merge has left it behind.
+  if (element.kind == Kind::kPending) {
+    Queue({"XADD", name, id, "", ""});
+    Queue({"XCLAIM", name, element.group, element.consumer, "0", id, "FORCE", "JUSTID", "RETRYCOUNT", count,
+           "TIME",
+           absl::StrCat(static_cast<int64_t>(element.unix_ms) + absl::ToInt64Milliseconds(clock_lead_))});
+    Queue({"XTRIM", name, "MAXLEN", "0"});
+    Queue({"XSETID", name, "0-0"});
+  } else if (has_stream_counters_) {
+    Queue({"XGROUP", "CREATECONSUMER", name, element.group, element.consumer});
+  }
+}
+
+void RedisWriter::QueueStream(const std::string& name, const kv::v1::GetResponse& page) {
   const kv::v1::StreamCounters& counters = page.elements().stream();
+  for (const kv::v1::Element& element : page.elements().elements()) {
+    const std::string& bytes = StringOf(element.value());
+    if (const std::optional<kv::GroupElement> of_group = kv::redis::DecodeGroupEntry(element.name(), bytes)) {
+      QueueGroupElement(name, *of_group, counters.entries_added());
+      continue;
+    }
+    RedisCommand add = {"XADD", name, element.name()};
+    for (const absl::string_view word : kv::redis::DecodeStreamEntry(bytes)) add.emplace_back(word);
+    Queue(std::move(add));
+    ++stream_entries_;
+  }
+  if (!page.next_page_token().empty()) return;
+  if (stream_entries_ == 0) Queue({"XADD", name, "MAXLEN", "0", "0-1", "", ""});  // Creates an empty stream.
   const auto id = [](const std::string& text) { return text.empty() ? "0-0" : text; };
   RedisCommand set_id = {"XSETID", name, id(counters.last_id())};
   if (has_stream_counters_) {
-    set_id.insert(set_id.end(), {"ENTRIESADDED", absl::StrCat(std::max(counters.entries_added(), entries)),
-                                 "MAXDELETEDID", id(counters.max_deleted_id())});
+    set_id.insert(set_id.end(),
+                  {"ENTRIESADDED", absl::StrCat(std::max(counters.entries_added(), stream_entries_)),
+                   "MAXDELETEDID", id(counters.max_deleted_id())});
   }
   Queue(std::move(set_id));
 }
@@ -164,7 +204,8 @@ absl::StatusOr<std::vector<RedisReply>> RedisWriter::RunQueue() {
   queue_bytes_ = 0;
   if (is_dry_run_) return std::vector<RedisReply>();
   std::vector<RedisCommand> heads;
-  for (const RedisCommand& command : commands) heads.push_back({command[0], command[1]});
+  for (const RedisCommand& command : commands)
+    heads.push_back({command[0], command[command[0] == "XGROUP" ? 2 : 1]});
   absl::StatusOr<std::vector<RedisReply>> replies = redis_->Transact(std::move(commands));
   // Redis does not roll back, so the key of a failed command is incomplete.
   absl::Status status;

@@ -8,6 +8,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,7 @@
 #include "absl/time/time.h"
 #include "clients/cli/bulk/redis_connection.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::cli {
 
@@ -42,8 +44,9 @@ class RedisWriter {
 
  private:
   absl::Status AddToTemporaryKey(const std::string& name, const kv::v1::GetResponse& page);
-  // `earlier`: the number of elements in the earlier pages.
-  void QueueValue(const std::string& name, const kv::v1::GetResponse& page, uint64_t earlier);
+  void QueueValue(const std::string& name, const kv::v1::GetResponse& page);
+  void QueueStream(const std::string& name, const kv::v1::GetResponse& page);
+  void QueueGroupElement(const std::string& name, const kv::GroupElement& element, uint64_t entries_added);
   void QueueExpiry(const std::string& name, const kv::v1::GetResponse& page);
   void Queue(RedisCommand command);
   // Runs the queued commands as one transaction, and returns their replies. None in a dry run.
@@ -55,10 +58,13 @@ class RedisWriter {
   absl::Duration clock_lead_;
   bool has_stream_counters_ = false;  // Since Redis 7.
   int database_ = -1;
-  std::vector<RedisCommand> queue_;  // The second word of each command is its key.
+  std::vector<RedisCommand> queue_;  // Each command has one key.
   size_t queue_bytes_ = 0;
   std::vector<std::string> names_;  // Of the keys that the queue completes.
   uint64_t temporary_elements_ = 0;
+  // In the pages of the present stream so far.
+  uint64_t stream_entries_ = 0;
+  std::set<std::string> stream_groups_;
   uint64_t keys_written_ = 0;
   uint64_t keys_replaced_ = 0;
 };

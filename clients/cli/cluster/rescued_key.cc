@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "clients/cli/bulk/bulk_commands.h"
 #include "clients/cli/io/elements_json.h"
 #include "clients/cpp/client.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/map_value.h"
 
 namespace lamppost::cli {
@@ -18,10 +18,6 @@ using ValueType = kv::Value::Kind;
 
 kv::v1::Value RescuedValue(const kv::Value& value) {
   return value.kind == ValueType::kData ? client::DataValue(value.bytes) : client::TextValue(value.bytes);
-}
-
-std::string RescuedStreamId(absl::uint128 id) {
-  return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
 }
 
 google::protobuf::Timestamp ExpiryOf(const kv::Version& version) {
@@ -97,10 +93,13 @@ class CollectionRescue {
     const std::optional<kv::Value> held =
         held_ != nullptr && versions.held ? kv::ShownValue(*versions.held, held_cutoff_) : std::nullopt;
     if (own == held) return;
-    if (own) {
+    if (own && kv::IsGroupElement(type_, element.name)) {
+      if (const std::optional<kv::GroupElement> parsed = kv::ParseGroupElement(element.name, own->bytes))
+        AddGroupElement(*parsed, load_.mutable_elements());
+    } else if (own) {
       kv::v1::Element* const added = load_.mutable_elements()->add_elements();
       if (type_ != ValueType::kList) added->set_name(std::string(element.name));
-      if (type_ == ValueType::kStream) added->set_name(RescuedStreamId(kv::StreamIdOf(element.name)));
+      if (type_ == ValueType::kStream) added->set_name(kv::StreamIdText(kv::StreamIdOf(element.name)));
       if (type_ != ValueType::kSet) *added->mutable_value() = RescuedValue(*own);
       // A line can only append to a list, so the element that LSET has replaced would stay.
       if (type_ == ValueType::kList && held) result_.is_safe = false;
@@ -115,8 +114,8 @@ class CollectionRescue {
   bool AddStreamCounters() {
     if (type_ != ValueType::kStream) return false;
     kv::v1::StreamCounters* const counters = load_.mutable_elements()->mutable_stream();
-    counters->set_last_id(RescuedStreamId(own_.stream.last_id));
-    counters->set_max_deleted_id(RescuedStreamId(own_.stream.max_deleted_id));
+    counters->set_last_id(kv::StreamIdText(own_.stream.last_id));
+    counters->set_max_deleted_id(kv::StreamIdText(own_.stream.max_deleted_id));
     counters->set_entries_added(own_.stream.entries_added);
     return held_ == nullptr || kv::AmendmentsOf(*held_).stream.last_id < own_.stream.last_id;
   }

@@ -112,6 +112,13 @@ Json ElementJson(kv::v1::ValueType type, const kv::v1::Element& element) {
   return words;
 }
 
+void AddGroupElement(const kv::GroupElement& element, kv::v1::Elements* stream) {
+  const kv::redis::GroupEntry entry = kv::redis::EncodeGroupEntry(element);
+  kv::v1::Element* const added = stream->add_elements();
+  added->set_name(entry.id);
+  added->mutable_value()->set_data(entry.bytes);
+}
+
 Json LoadJson(const kv::v1::LoadOperation& load) {
   const kv::v1::Elements& elements = load.elements();
   Json line = {{"key", load.key()}, {"type", TypeName(elements.type())}};

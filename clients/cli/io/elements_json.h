@@ -7,7 +7,8 @@
 // | sorted set | [MEMBER, SCORE]              |
 // | stream     | [ID, FIELD, VALUE, FIELD, …] |
 //
-// Each of these words is a string, or {"data": base64}. A stream also has its counters in "stream".
+// Each of these words is a string, or {"data": base64}. A stream also has its counters in "stream". Its
+// consumer groups are further elements; see GroupEntry in stream_entry.h.
 #ifndef LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
 #define LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
 
@@ -18,6 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "clients/cli/io/json_output.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/kv/core/value/group_element.h"
 
 namespace lamppost::cli {
 
@@ -36,6 +38,8 @@ bool ParseWord(const Json& json, kv::v1::Value* value);
 // Return the words of an element as in the table above, and their JSON.
 std::vector<kv::v1::Value> ElementWords(kv::v1::ValueType type, const kv::v1::Element& element);
 Json ElementJson(kv::v1::ValueType type, const kv::v1::Element& element);
+
+void AddGroupElement(const kv::GroupElement& element, kv::v1::Elements* stream);
 
 // Returns the whole line, with its key and its absolute expiry, but without a condition.
 Json LoadJson(const kv::v1::LoadOperation& load);

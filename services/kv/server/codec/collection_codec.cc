@@ -12,13 +12,14 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
+#include "services/kv/redis/protocol/stream_entry.h"
 #include "services/kv/server/codec/codec.h"
 
 namespace lamppost::kv {
@@ -33,10 +34,12 @@ uint64_t EstimateElementBytes(const std::string& key, const Collection& collecti
   constexpr size_t kBytesForARecord = 24;
   uint64_t elements = 0;
   uint64_t bytes = 0;
-  collection.Walk([&](const Collection::Element& element) {
-    bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
-    return ++elements < kSampleElementsMax && bytes < kSampleBytesMax;
-  });
+  collection.Walk(Order::kNatural, collection.CountedRange(), Direction::kForward,
+                  [&](const Collection::Element& element) {
+                    bytes +=
+                        kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
+                    return ++elements < kSampleElementsMax && bytes < kSampleBytesMax;
+                  });
   return elements == 0 ? 0 : bytes * collection.size() / elements;
 }
 
@@ -58,6 +61,7 @@ std::string PageStartOf(Value::Kind kind, Order order, const Collection::Element
 // A page token is the kind of the collection, the order, and the result of PageStartOf.
 absl::StatusOr<PageRange> RangeOfPage(const v1::GetRequest& request, Value::Kind kind) {
   PageRange range;
+  if (request.by_score() && kind == Value::Kind::kStream) range.start = StreamEntryName(1);
   if (request.by_score() && kind == Value::Kind::kSortedSet) range.order = Order::kByScore;
   if (request.page_size() > 0) range.elements_max = request.page_size();
   if (request.page_token().empty()) return range;
@@ -85,7 +89,17 @@ void AddField(Value::Kind kind, absl::string_view name, const Value& value, v1::
   ToProto(value, &(*message->mutable_map()->mutable_fields())[std::string(name)]);
 }
 
+void AddGroupElement(absl::string_view name, const Value& value, v1::Elements* message) {
+  const std::optional<GroupElement> parsed = ParseGroupElement(name, value.bytes);
+  if (!parsed) return;
+  redis::GroupEntry entry = redis::EncodeGroupEntry(*parsed);
+  v1::Element* const element = message->add_elements();
+  element->set_name(std::move(entry.id));
+  element->mutable_value()->set_data(std::move(entry.bytes));
+}
+
 void AddElement(Value::Kind kind, absl::string_view name, const Value& value, v1::Elements* message) {
+  if (IsGroupElement(kind, name)) return AddGroupElement(name, value, message);
   v1::Element* const element = message->add_elements();
   if (kind != Value::Kind::kList)
     element->set_name(kind == Value::Kind::kStream ? StreamIdText(StreamIdOf(name)) : std::string(name));
@@ -228,12 +242,7 @@ absl::Status InvalidElement(absl::string_view why) {
 }
 
 std::optional<absl::uint128> ParseId(absl::string_view text) {
-  if (text.empty()) return 0;
-  const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(text, absl::MaxSplits('-', 1));
-  uint64_t ms = 0;
-  uint64_t sequence = 0;
-  if (!absl::SimpleAtoi(parts.first, &ms) || !absl::SimpleAtoi(parts.second, &sequence)) return std::nullopt;
-  return absl::MakeUint128(ms, sequence);
+  return text.empty() ? 0 : ParseStreamIdText(text);
 }
 
 absl::Status ParseElement(const v1::Element& element, Load* load) {
@@ -248,8 +257,15 @@ absl::Status ParseElement(const v1::Element& element, Load* load) {
       return InvalidElement("a score must be a number");
     value = Value{Value::Kind::kText, ScoreText(ScoreOf(value->bytes))};
   } else if (load->kind == Value::Kind::kStream) {
+    if (const std::optional<GroupElement> of_group = redis::DecodeGroupEntry(name, value->bytes)) {
+      load->elements.emplace_back(of_group->Name(), of_group->ToValue());
+      return absl::OkStatus();
+    }
     const absl::uint128 id = ParseId(name).value_or(0);
-    if (id == 0) return InvalidElement("an entry of a stream needs an id above 0-0, such as 1526-0");
+    if (id == 0)
+      return InvalidElement(
+          "an entry of a stream needs an id above 0-0, such as 1526-0, or the fields of a consumer group as "
+          "in a dump");
     name = StreamEntryName(id);
     value->kind = Value::Kind::kData;
     load->stream.last_id = std::max(load->stream.last_id, id);
