@@ -65,6 +65,12 @@ case $1 in
     [ "$1" = witness_clients ] && cases=ShortTest || cases=LongTest
     python3 -m unittest -v "witness_clients_test.$cases"
     ;;
+  streams)
+    need REDIS_PYTHON
+    command -v php >/dev/null || skip "PHP is not installed"
+    with_control python3 -m unittest -v streams_test.PlainTest
+    python3 -m unittest -v streams_test.WitnessTest
+    ;;
   backlog)
     need REDIS_PYTHON
     need REDIS_NODE
