@@ -88,8 +88,7 @@ void SetBit(const Call& call) {
 
 struct BitRange {
   uint64_t begin = 0;
-  uint64_t end = 0;          // Exclusive. Not above `begin` if the range is empty.
-  bool is_reversed = false;  // Both ends were negative, and in the wrong order.
+  uint64_t end = 0;  // Exclusive. Not above `begin` if the range is empty.
 };
 
 // Reads the arguments [start [end [BYTE|BIT]]] from this index on. Replies with an error if they are invalid.
@@ -111,8 +110,7 @@ std::optional<BitRange> ParseBitRange(const Call& call, size_t index, size_t byt
     return at < 0 ? std::max<int64_t>(size + at, 0) : std::min(at, size);
   };
   return BitRange{static_cast<uint64_t>(position(*start) * unit),
-                  static_cast<uint64_t>(std::min(position(*stop) + 1, size) * unit),
-                  *start < 0 && *start > *stop};
+                  static_cast<uint64_t>(std::min(position(*stop) + 1, size) * unit)};
 }
 
 // Returns the bits of a byte that are within the range.
@@ -127,10 +125,16 @@ void BitCount(const Call& call) {
   if (!bytes) return;
   if (!call.transaction.Exists(call.Key(1))) return call.reply.Integer(0);
   if (call.request.size() == 3) return call.reply.Error(kSyntaxError);
+  // If both ends are negative, and in the wrong order, Redis neither clamps them nor checks the unit.
+  if (call.request.size() == 4 || call.request.size() == 5) {
+    const std::optional<int64_t> start = ParseInteger(call.request[2]);
+    const std::optional<int64_t> stop = ParseInteger(call.request[3]);
+    if (start && stop && *start < 0 && *start > *stop) return call.reply.Integer(0);
+  }
   const std::optional<BitRange> range = ParseBitRange(call, 2, bytes->size());
   if (!range) return;
   int64_t count = 0;
-  for (uint64_t i = range->begin / 8; 8 * i < range->end && !range->is_reversed;) {
+  for (uint64_t i = range->begin / 8; 8 * i < range->end;) {
     uint64_t word = static_cast<uint8_t>((*bytes)[i]) & MaskOf(*range, i);
     const bool has_whole_word = 8 * i >= range->begin && 8 * (i + sizeof(word)) <= range->end;
     if (has_whole_word) std::memcpy(&word, &(*bytes)[i], sizeof(word));
