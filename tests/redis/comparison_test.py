@@ -7,6 +7,7 @@ LAMPPOST_SEEDS more of them.
 import collections
 import contextlib
 import os
+import random
 import re
 import time
 
@@ -136,6 +137,12 @@ def is_equivalent(request, expected, actual, tolerance_ms):
         return with_numbers(in_order(name, expected)) == with_numbers(in_order(name, actual))
     if name.startswith(("Z", "BZ")):
         return with_numbers(expected) == with_numbers(actual)
+    # Without ASC, DESC or COUNT, a node returns the nearest members first. With ANY, it may find others.
+    if name.startswith(("GEOSEARCH", "GEORADIUS")) and isinstance(expected, list):
+        options = {word.upper() for word in request.words}
+        if b"ANY" in options:
+            return shape(expected) == shape(actual)
+        return not options & {b"ASC", b"DESC", b"COUNT"} and sorted(map(repr, expected)) == sorted(map(repr, actual))
     # A node stores streams in another way, and the servers deliver an entry at different moments.
     if name in ("XINFO", "XPENDING"):
         return is_same_group_info(request, expected, actual, tolerance_ms)
@@ -338,6 +345,27 @@ class ComparisonTest(ServerTest):
                 if name not in (b"zrank", b"zrevrank") and "pubsub" not in flags:
                     self.assertEqual([arity, *keys], [theirs[1], *theirs[3:6]])
                 self.assertEqual(set(flags) & known ^ set(theirs[2]) & known, differences.get(name.decode(), set()))
+
+    def test_a_geo_search_finds_exactly_the_members_within_its_radius(self):
+        """Redis misses some members near the edges of the map, but its GEODIST is right there, too."""
+        redis, node = map(self.connect, self.servers)
+        chance = random.Random(FIRST_SEED)
+
+        def coordinate(limit):
+            return chance.choice([-1, 1]) * limit * chance.choice([1, chance.random(), 1 - chance.random() ** 8])
+
+        names = [b"%d" % i for i in range(200)]
+        places = [word for name in names for word in (coordinate(180), coordinate(85.05112878), name)]
+        for client in redis, node:
+            client.call("GEOADD", "world", *places)
+        for name in "GEOPOS", "GEOHASH":
+            if self.is_redis_7_0:
+                self.assertEqual(node.call(name, "world", *names), redis.call(name, "world", *names))
+        for centre in names:
+            distances = list(map(float, redis.pipeline(*[("GEODIST", "world", centre, name) for name in names])))
+            radius = sorted(distances)[int(len(names) * chance.random() ** 3)] + 0.001
+            self.assertCountEqual(node.call("GEORADIUSBYMEMBER", "world", centre, radius, "m"),
+                                  [name for name, distance in zip(names, distances) if distance < radius])
 
     def test_time_has_new_microseconds_at_each_call(self):
         script = "local t = {} for i = 1, 3 do for _ = 1, 5000 do end t[i] = redis.call('TIME') end return t"

@@ -150,7 +150,7 @@ class OneNodeTest(ServerTest):
 
     def test_unsupported_commands_fail_and_name_the_documentation(self):
         client = self.connect(self.start_node())
-        for reply in client.pipeline("FCALL f 0", "GEOADD places 0 0 a", "REPLICAOF no one"):
+        for reply in client.pipeline("FCALL f 0", "MODULE LIST", "REPLICAOF no one"):
             self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
         for reply in client.pipeline("SORT a BY b", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")

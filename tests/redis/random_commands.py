@@ -11,6 +11,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - SORT has neither BY nor GET, and ALPHA only with STORE, because Redis then compares bytes.
 - A bit offset is within the limit of a value.
 - HyperLogLogs have keys of their own, so they are never corrupt. Redis notices only some corruptions in PFADD.
+- Geo sets have keys of their own, too; see random_geo.py.
 
 A node follows Redis 7.0. For any other server, the commands also stay clear of the cases in which it differs from that:
 
@@ -18,7 +19,8 @@ A node follows Redis 7.0. For any other server, the commands also stay clear of 
 - AUTH fails inside a pipeline, where Redis 8 omits the reply.
 - A transaction contains MULTI or WATCH, after which Valkey discards it.
 - LIMIT has a negative offset, for which Valkey can return members. XREAD has the id +, which is new in Redis 7.4.
-- The bit commands, consumer groups and scripts, whose checks and errors have changed since; also COPY and SORT.
+- The bit commands, consumer groups and scripts, whose checks and errors have changed since; also COPY, SORT and the geo
+  commands.
 - GETEX has an invalid expiry, which Valkey checks before the key.
 - A command blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """
@@ -27,7 +29,7 @@ import copy
 import dataclasses
 import random
 
-from tests.redis import random_collections
+from tests.redis import random_collections, random_geo
 from tests.redis.resp import encode, to_bytes
 
 INT_MAX, INT_MIN = 2**63 - 1, -2**63
@@ -115,6 +117,8 @@ class Generator:
         self.type_weights[TYPES.index(main_type)] = 20
         if main_type is random_collections.sorted_set_words:
             self.type_weights[TYPES.index(random_collections.set_words)] += 1
+        self.region = random_geo.Region(self)
+        self.geo_weight = self.pick(0, 1, 1, 20)
 
     def pick(self, *choices):
         return self.random.choice(choices)
@@ -285,8 +289,8 @@ class Generator:
         makers = [*TYPES, Generator.key_words, Generator.database_words, Generator.hyperloglog_words]
         weights = [*self.type_weights, 6, 2, 1]
         if self.is_for_redis_7_0:
-            makers += [Generator.bit_words, Generator.copy_words]
-            weights += [self.type_weights[0] / 2, 1]
+            makers += [Generator.bit_words, Generator.copy_words, random_geo.geo_words]
+            weights += [self.type_weights[0] / 2, 1, self.geo_weight]
         words = self.random.choices(makers, weights)[0](self)
         words[0] = self.any_case(words[0])
         if self.chance(0.02) and words[0].upper() not in ("XINFO", "ZRANK", "ZREVRANK"):

@@ -189,6 +189,7 @@ absl::Span<const Command> StringCommands();
 absl::Span<const Command> MapCommands();  // Hashes and sets.
 absl::Span<const Command> ListCommands();
 absl::Span<const Command> SortedSetCommands();
+absl::Span<const Command> GeoCommands();
 absl::Span<const Command> StreamCommands();
 absl::Span<const Command> GroupCommands();  // The consumer groups of streams.
 absl::Span<const Command> KeyCommands();

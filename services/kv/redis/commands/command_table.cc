@@ -11,7 +11,7 @@ CommandTable::CommandTable(std::vector<Command> first_commands) : commands_(std:
   for (const absl::Span<const Command> group :
        {StringCommands(), MapCommands(), ListCommands(), SortedSetCommands(), StreamCommands(), KeyCommands(),
         BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands(), ServerCommands(),
-        GroupCommands()})
+        GroupCommands(), GeoCommands()})
     commands_.insert(commands_.end(), group.begin(), group.end());
   for (Command& command : commands_) {
     if (command.run == nullptr) command.flags |= Command::kNeedsSession;

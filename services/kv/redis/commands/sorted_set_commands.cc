@@ -1,5 +1,7 @@
 // The commands on sorted sets. MIN is the end at which a forward walk begins.
 
+#include "services/kv/redis/commands/sorted_set_commands.h"
+
 #include <algorithm>
 #include <cmath>
 #include <cstdlib>
@@ -15,23 +17,7 @@
 #include "services/kv/redis/commands/collection_command.h"
 
 namespace lamppost::kv::redis {
-namespace {
 
-using Element = Collection::Element;
-
-constexpr Value::Kind kSortedSet = Value::Kind::kSortedSet;
-constexpr Direction kUp = Direction::kForward;
-constexpr Direction kDown = Direction::kBackward;
-
-struct Member {
-  double score;
-  std::string name;
-
-  friend auto operator<=>(const Member&, const Member&) = default;
-};
-using Members = std::vector<Member>;
-
-// The members of a set have the score 1.
 std::optional<double> FindScore(const Collection& set, absl::string_view name) {
   if (set.kind() != kSortedSet)
     return set.Contains(StoredField(name)) ? std::make_optional(1.0) : std::nullopt;
@@ -43,6 +29,23 @@ void PutScore(Collection* set, const std::string& name, double score) {
   set->Put(name, {Value::Kind::kText, ScoreText(score)});
 }
 
+void StoreMembers(const Call& call, size_t key_index, const std::vector<ScoredMember>& members) {
+  const std::string key = call.Key(key_index);
+  call.transaction.Delete(key);
+  Collection* const set = call.transaction.Open(key, kSortedSet);
+  for (const ScoredMember& member : members) PutScore(set, member.name, member.score);
+  ReplySize(call, set);
+}
+
+namespace {
+
+using Element = Collection::Element;
+
+constexpr Direction kUp = Direction::kForward;
+constexpr Direction kDown = Direction::kBackward;
+
+using Members = std::vector<ScoredMember>;
+
 enum class Layout { kNames, kFlat, kPairs };
 
 Layout WithScores(const Call& call, bool has_scores) {
@@ -52,20 +55,11 @@ Layout WithScores(const Call& call, bool has_scores) {
 
 void ReplyMembers(const Call& call, const Members& members, Layout layout) {
   call.reply.Array(members.size() * (layout == Layout::kFlat ? 2 : 1));
-  for (const Member& member : members) {
+  for (const ScoredMember& member : members) {
     if (layout == Layout::kPairs) call.reply.Array(2);
     call.reply.Bulk(member.name);
     if (layout != Layout::kNames) call.reply.Double(member.score);
   }
-}
-
-// Replaces the key of the first argument.
-void StoreMembers(const Call& call, const Members& members) {
-  const std::string key = call.Key(1);
-  call.transaction.Delete(key);
-  Collection* const set = call.transaction.Open(key, kSortedSet);
-  for (const Member& member : members) PutScore(set, member.name, member.score);
-  ReplySize(call, set);
 }
 
 // ZADD and ZINCRBY. Also writes a member whose score stays, so that it survives a concurrent removal.
@@ -262,7 +256,7 @@ Members ReadMembers(const Call& call, const Collection& set, const MemberRange& 
 
 Members TakeMembers(const Call& call, Collection* set, const MemberRange& range) {
   Members members = ReadMembers(call, *set, range);
-  for (const Member& member : members) set->RemoveFound(member.name);
+  for (const ScoredMember& member : members) set->RemoveFound(member.name);
   return members;
 }
 
@@ -299,7 +293,7 @@ void ReadRange(const Call& call, std::optional<By> by, std::optional<Direction> 
   const Collection* const set = Open(call, key, kSortedSet);
   if (set == nullptr) return;
   const Members members = ReadMembers(call, *set, range);
-  if (stores) return StoreMembers(call, members);
+  if (stores) return StoreMembers(call, 1, members);
   ReplyMembers(call, members, WithScores(call, has_scores));
 }
 
@@ -351,7 +345,7 @@ void BZPop(const Call& call) {
   if (!timeout_ms) return;
   const std::optional<Source> source = FindSource(call, kSortedSet, {1, call.request.size() - 2}, timeout_ms);
   if (!source) return;
-  for (const Member& member : PopMembers(call, source->collection, kDirection, 1)) {
+  for (const ScoredMember& member : PopMembers(call, source->collection, kDirection, 1)) {
     call.reply.Array(3);
     call.reply.Bulk(call.request[source->key_index]);
     call.reply.Bulk(member.name);
@@ -476,7 +470,7 @@ void ZCombine(const Call& call) {
   if (!combination) return;
   const Members members = CombineMembers(call, *combination);
   if (kResult == Result::kSize) return call.reply.Integer(std::ssize(members));
-  if (kResult == Result::kStored) return StoreMembers(call, members);
+  if (kResult == Result::kStored) return StoreMembers(call, 1, members);
   ReplyMembers(call, members, WithScores(call, combination->has_scores));
 }
 

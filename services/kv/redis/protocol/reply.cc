@@ -41,7 +41,10 @@ void Reply::Double(double number) {
   const char* const end = std::to_chars(digits.begin(), digits.end(), number,
                                         is_plain ? std::chars_format::fixed : std::chars_format::scientific)
                               .ptr;
-  const absl::string_view text(digits.data(), end - digits.data());
+  Decimal(absl::string_view(digits.data(), end - digits.data()));
+}
+
+void Reply::Decimal(absl::string_view text) {
   if (version_ == Resp::k2) return Bulk(text);
   absl::StrAppend(out_, ",", text, "\r\n");
 }

@@ -34,6 +34,8 @@ class Reply {
   // Laid out as by "%.17g", with the fewest digits that give the same number again. A bulk string in RESP2.
   // REQUIRES: it is no NaN.
   void Double(double number);
+  // The same for a number that is already written out.
+  void Decimal(absl::string_view text);
   // In RESP2, an integer.
   void Boolean(bool value);
   // In RESP2, a bulk string. REQUIRES: the text has no line breaks.
