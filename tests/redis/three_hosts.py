@@ -101,6 +101,9 @@ class DataNode(OnHost, RedisNode):
 
     witness_url = None
 
+    def is_ready(self):
+        return Node.is_ready(self) if "--access-file" in self.options else super().is_ready()
+
     def command(self):
         return [*super().command(), *(["--redis-witness", self.witness_url] if self.witness_url else [])]
 

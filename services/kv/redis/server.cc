@@ -34,7 +34,10 @@ Server::Server(Options options, const security::ServerTls* tls, ConnectionGuard*
 Server::~Server() = default;
 
 absl::Status Server::Start(const Address& address, const std::string& socket_path) {
-  absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open({address}, port_->guard());
+  std::vector<Address> addresses = {address};
+  if (const std::optional<SentinelOptions>& sentinel = port_->hub()->options.sentinel)
+    addresses.push_back({.host = address.host, .port = sentinel->port});
+  absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open(addresses, port_->guard());
   if (!listener.ok()) return listener.status();
   if (!socket_path.empty()) {
     if (absl::Status status = (*listener)->ListenAtPath(socket_path); !status.ok()) return status;
@@ -73,13 +76,15 @@ void Server::Accept(int fd, std::optional<Transport> tunnel) {
   const auto kind = tunnel ? ClientStream::Kind::kTunnel : ClientStream::Kind::kDirect;
   Inbound inbound = {std::make_unique<ClientStream>(std::move(socket), kind, port_->hub()->options.gate),
                      peer, peer};
+  const std::optional<SentinelOptions>& sentinel = port_->hub()->options.sentinel;
+  inbound.is_for_sentinel = sentinel && PortOf(fd) == sentinel->port;
   CountQueued(1);
   boost::asio::post(port_->context(), [this, fd, tunnel, inbound = std::move(inbound)]() mutable {
     CountQueued(-1);
     if (!port_->Admits(fd)) return;
     if (tunnel) return StartMemberArrival(port_.get(), std::move(inbound), *tunnel);
-    // A client can have the same address at the gRPC port.
-    inbound.name = port_->guard()->Add(fd, "redis:");
+    // A client can have the same address at another port.
+    inbound.name = port_->guard()->Add(fd, inbound.is_for_sentinel ? "sentinel:" : "redis:");
     StartClientArrival(port_.get(), std::move(inbound));
   });
 }

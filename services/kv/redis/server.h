@@ -46,7 +46,8 @@ class Server : public prometheus::Collectable {
   Server(const Server&) = delete;
   Server& operator=(const Server&) = delete;
 
-  // Call it once, while the driver runs. socket_path: of a Unix socket, or empty. Errors as for BindPort.
+  // Call it once, while the driver runs. The Sentinel port has the same host. socket_path: of a Unix socket,
+  // or empty. Errors as for BindPort.
   absl::Status Start(const Address& address, const std::string& socket_path);
   int port() const;
   // For ServerOptions::on_tunnel. Closes the connection before Start and after Drain.

@@ -332,7 +332,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const Settings& settings, Node
   for (const Address& address : settings.listen) {
     if (absl::Status status = ProbePort(address); !status.ok()) return status;
   }
-  for (const std::optional<Address>& address : {settings.metrics, settings.redis}) {
+  for (const std::optional<Address>& address : {settings.metrics, settings.redis, settings.sentinel}) {
     if (!address) continue;
     if (absl::Status status = ProbePort(*address); !status.ok()) return status;
   }
@@ -550,6 +550,8 @@ void Node::CreateRedisServer() {
   options.cluster = settings_.cluster;
   options.driver = driver_.get();
   options.store = storage_.get();
+  if (settings_.sentinel)
+    options.sentinel = {settings_.sentinel->port, settings_.sentinel_name, settings_.sentinel_announced};
   options.value_bytes_max = settings_.value_bytes_max;
   options.command_timeout_ms = settings_.redis_command_timeout_ms;
   options.socket_threads = settings_.redis_threads;

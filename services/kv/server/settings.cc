@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
+#include "services/common/text.h"
 #include "services/kv/core/store/recent_reads.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/server.h"
@@ -51,6 +52,9 @@ struct Flags {
   uint64_t redis_maxmemory = 0;       // 0: not given.
   std::string redis_wait;             // Empty: not given.
   std::string redis_witness;          // Empty: not given.
+  int sentinel_port = 0;              // 0: not given.
+  std::string sentinel_name;          // Empty: not given.
+  std::string sentinel_announce;      // Empty: not given.
   std::string clock;                  // Empty: not given.
   uint64_t value_bytes_max = 0;       // 0: not given.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
@@ -62,6 +66,22 @@ struct Flags {
 };
 
 constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
+
+void DeclareSentinel(CLI::App* app, Flags* flags) {
+  app->add_option("--redis-sentinel-port", flags->sentinel_port,
+                  "Answer clients that expect Redis Sentinel on this port, such as 26379, without a password")
+      ->check(CLI::Range(1, 65535))
+      ->type_name("PORT");
+  app->add_option(
+         "--redis-sentinel-name", flags->sentinel_name,
+         "Call the master NAME for Sentinel clients that do not tell which name they expect, such as "
+         "redis-py; if not given, mymaster")
+      ->type_name("NAME");
+  app->add_option("--redis-sentinel-announce", flags->sentinel_announce,
+                  "Tell Sentinel clients that this node's Redis port is at this address; if not given, "
+                  "--redis-port at the IP address that the client has reached")
+      ->type_name("HOST:PORT");
+}
 
 void DeclareStorage(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Storage");
@@ -173,6 +193,7 @@ void Declare(CLI::App* app, Flags* flags) {
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
       ->type_name("DURATION");
+  DeclareSentinel(app, flags);
   app->add_flag("--list-redis-commands")->description("List the commands of the Redis port, and exit");
 
   DeclareStorage(app, flags);
@@ -374,6 +395,29 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
+absl::Status TakeSentinel(const Flags& flags, Settings* settings) {
+  const int port = flags.sentinel_port;
+  if (port == 0) {
+    if (flags.sentinel_name.empty() && flags.sentinel_announce.empty()) return absl::OkStatus();
+    return UsageError("--redis-sentinel-name and --redis-sentinel-announce require --redis-sentinel-port");
+  }
+  if (!settings->failover)
+    return UsageError("--redis-sentinel-port requires --redis-port and --redis-mode primary");
+  if (port == flags.redis_port || port == flags.server.port || port == flags.server.metrics_port)
+    return UsageError(absl::StrCat("--redis-sentinel-port: another option already uses port ", port));
+  settings->sentinel = {.host = settings->redis->host, .port = port};
+  settings->sentinel_name = flags.sentinel_name.empty() ? "mymaster" : flags.sentinel_name;
+  if (!IsName(settings->sentinel_name, /*bytes_max=*/128))
+    return UsageError("--redis-sentinel-name: use at most 128 characters of A-Z a-z 0-9 . _ -");
+  if (flags.sentinel_announce.empty()) return absl::OkStatus();
+  const absl::StatusOr<Address> announced = ParseAddress(flags.sentinel_announce);
+  if (!announced.ok())
+    return UsageError(absl::StrCat("--redis-sentinel-announce: ", announced.status().message()));
+  settings->sentinel_announced = *announced;
+  settings->tls.hosts.push_back(announced->host);
+  return absl::OkStatus();
+}
+
 // Recognises only the usual spellings. WitnessLink finds all others by the answer of the witness.
 absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) {
   const auto spelling = [](const Address& address) {
@@ -452,6 +496,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   if (absl::Status mode = TakeRedisMode(flags, &settings); !mode.ok()) return mode;
+  if (absl::Status sentinel = TakeSentinel(flags, &settings); !sentinel.ok()) return sentinel;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;
   settings.backup_directory = flags.backup_dir;

@@ -36,8 +36,11 @@ struct Settings : ServerSettings {
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
-  std::optional<Address> redis;  // Of the Redis port; port 0 selects any free port.
-  std::string redis_socket;      // The path of a Unix socket for the same clients. Empty: none.
+  std::optional<Address> redis;     // Of the Redis port; port 0 selects any free port.
+  std::string redis_socket;         // The path of a Unix socket for the same clients. Empty: none.
+  std::optional<Address> sentinel;  // Of the Sentinel port. Only with `failover`.
+  std::string sentinel_name;        // These two are as in redis::SentinelOptions.
+  std::optional<Address> sentinel_announced;
   int redis_threads = 1;
   uint64_t redis_command_timeout_ms = 0;
   EvictionOptions eviction;

@@ -6,7 +6,8 @@
 // | kOpening   | the next hop has accepted a tunnel; back to kWaiting if that fails         |
 // | kAccepting | the member that has opened this connection as a tunnel has got the answer  |
 //
-// A client without a seat stays in kGreeting, and gets an error.
+// A client without a seat stays in kGreeting, and gets an error. A client of the Sentinel port needs no
+// route, so it leaves after kGreeting.
 
 #include <poll.h>
 #include <sys/socket.h>
@@ -181,7 +182,7 @@ class Arrival final : public Channel {
     if (!inbound_.certificates.empty() &&
         port_->hub()->options.gate->Identify({inbound_.certificates, std::nullopt}, inbound_.peer).ok())
       Trust();
-    Proceed();
+    inbound_.is_for_sentinel ? Leave() : Proceed();
   }
 
   void Refuse() { inbound_.stream->Write(kNoSeatError, Then(&Arrival::Linger)); }
@@ -248,6 +249,7 @@ class Arrival final : public Channel {
   void Leave() {
     is_closed_ = true;
     timer_.cancel();
+    if (inbound_.is_for_sentinel) return StartSentinelConnection(port_, std::move(inbound_));
     if (outbound_ == nullptr) return StartConnection(port_, std::move(inbound_), route_);
     StartTunnel(port_, std::move(inbound_), std::move(outbound_), route_);
   }

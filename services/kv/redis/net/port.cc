@@ -150,6 +150,7 @@ void Port::OnCommit() {
 void Port::Run() {
   const auto work = boost::asio::make_work_guard(context_);
   Refresh();
+  if (hub_.options.sentinel) PollSentinelWatch();
   // A long queue, such as thousands of TLS handshakes, delays Tick, but is no pause.
   while (context_.run_one() > 0) CheckPause();
 }
@@ -202,6 +203,11 @@ void Port::Tick() {
   if (!is_ticking_) return hub_.pause_watch.Stop();
   CheckPause();
   Post(PauseWatch::kTickMs, [this] { Tick(); });
+}
+
+void Port::PollSentinelWatch() {
+  if (sentinel_watch_.Poll()) ForAll(&Channel::AnnounceMaster);
+  Post(SentinelWatch::kPollMs, [this] { PollSentinelWatch(); });
 }
 
 void Port::CheckPause() {

@@ -3,10 +3,11 @@
 //
 // A connection is served by one *channel* at a time:
 //
-// | channel    | task                                                         | next channel         |
-// | Arrival    | greets a client or a member, and waits unread for a route    | Connection or Tunnel |
-// | Connection | runs the commands in a Session                               | Arrival, for members |
-// | Tunnel     | passes the bytes on to the next hop, and back                | Arrival, for members |
+// | channel            | task                                                      | next channel         |
+// | Arrival            | greets a client or a member, and waits unread for a route | one of the others    |
+// | Connection         | runs the commands in a Session                            | Arrival, for members |
+// | Tunnel             | passes the bytes on to the next hop, and back             | Arrival, for members |
+// | SentinelConnection | answers a client of the Sentinel port, with any route     | none                 |
 //
 // A member's tunnel carries one client after the other, each with channels of its own. In between, the tunnel
 // is *idle*.
@@ -40,6 +41,7 @@
 #include "services/kv/core/failover/route.h"
 #include "services/kv/redis/net/client_stream.h"
 #include "services/kv/redis/net/next_hop.h"
+#include "services/kv/redis/net/sentinel_watch.h"
 #include "services/kv/redis/session/hub.h"
 #include "services/security/tls.h"
 #include "services/server/connection_guard.h"
@@ -70,6 +72,7 @@ struct Inbound {
   std::string peer;                           // The client's address as gRPC writes it.
   std::string certificates = {};              // Of the client (PEM), not verified.
   std::string member = {};                    // The node that has passed the connection on. Empty: none.
+  bool is_for_sentinel = false;               // It has arrived at the Sentinel port.
   std::shared_ptr<const uint64_t> seat = {};  // Its number. Frees the seat when it is destroyed.
   // Leads the guard to the present channel.
   std::shared_ptr<std::weak_ptr<Channel>> channel = std::make_shared<std::weak_ptr<Channel>>();
@@ -87,6 +90,8 @@ class Channel : public std::enable_shared_from_this<Channel> {
   void Start();
   // Obeys Port::route.
   virtual void FollowRoute() = 0;
+  // Tells a subscriber of the Sentinel port to use this node.
+  virtual void AnnounceMaster() {}
   // Takes no further requests, and closes once the client has the outstanding replies.
   virtual void Drain() = 0;
   // Idempotent.
@@ -151,6 +156,7 @@ class Port {
   // Returns the size of the buffer for the next read, after a read of `bytes` into a buffer of `size`.
   size_t NextReadSize(size_t size, size_t bytes) const;
   NextHop* next_hop() { return &next_hop_; }
+  const SentinelWatch& sentinel_watch() const { return sentinel_watch_; }
   // Calls `retry` after the next commit. Check the awaited condition again after this call.
   void AwaitCommit(std::function<void()> retry);
   // Whether the shutdown no longer waits for output that is held.
@@ -181,6 +187,7 @@ class Port {
   void Refresh();
   void FollowRoute();
   void Tick();
+  void PollSentinelWatch();
   void ForAll(void (Channel::*action)());
   void ReportIfDrained();
   void StopIfEmpty();
@@ -204,6 +211,7 @@ class Port {
   std::optional<uint64_t> route_changes_;    // PublishedRoute::changes for route_.
   std::optional<uint64_t> drained_version_;  // The latest one that was reported.
   NextHop next_hop_;
+  SentinelWatch sentinel_watch_{hub_.options.driver, &next_hop_};
   std::vector<std::function<void()>> retries_;  // At most one for each channel.
   std::atomic<bool> has_retries_{false};
 
@@ -230,6 +238,7 @@ void StartIdleArrival(Port* port, Inbound former);
 void StartConnection(Port* port, Inbound inbound, const Route& route);
 // outbound: a tunnel that the next hop has accepted.
 void StartTunnel(Port* port, Inbound inbound, std::unique_ptr<ClientStream> outbound, const Route& route);
+void StartSentinelConnection(Port* port, Inbound inbound);
 
 }  // namespace lamppost::kv::redis
 

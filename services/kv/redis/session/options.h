@@ -7,8 +7,10 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
+#include "services/common/address.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/session/limits.h"
@@ -21,13 +23,21 @@ namespace lamppost::kv::redis {
 // Runs a function on the server's thread after a delay. Thread-safe if the delay is 0.
 using Poster = std::function<void(uint64_t delay_ms, std::function<void()>)>;
 
+struct SentinelOptions {
+  int port = 0;
+  std::string name;  // Of the master, for clients that do not tell which name they expect.
+  // The address of the Redis port. Unset: its number, at the IP address that a client has reached.
+  std::optional<Address> announced;
+};
+
 struct Options {
   std::string node_id;
   std::string cluster;
   // These three must outlive the server.
   Driver* driver = nullptr;
   const Store* store = nullptr;
-  security::Gate* gate = nullptr;  // Null: every client has full access.
+  security::Gate* gate = nullptr;           // Null: every client has full access.
+  std::optional<SentinelOptions> sentinel;  // Unset: there is no Sentinel port.
 
   size_t socket_threads = 1;  // Including the server's thread.
   size_t read_threads = 1;    // For scans, and for reads that need the disk.

@@ -1,0 +1,111 @@
+// The channel of a client of the Sentinel port. It outlasts all routes, because its client waits for news of
+// them. AUTH has no effect here, so the client's seat stays on offer as that of a stranger.
+//
+// The channel reads again only after it has answered all requests, and answers only while little output is
+// unsent. So its buffers stay small, and each client gets one short turn at a time.
+
+#include <boost/asio/steady_timer.hpp>
+#include <utility>
+
+#include "absl/strings/strip.h"
+#include "services/kv/redis/net/port.h"
+#include "services/kv/redis/session/sentinel_session.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+namespace asio = boost::asio;
+using boost::system::error_code;
+
+// Returns the address at which this client finds the Redis port.
+Address RedisAddressFor(Port* port, const Inbound& inbound) {
+  if (const std::optional<Address>& announced = port->hub()->options.sentinel->announced) return *announced;
+  error_code ignored;
+  const std::string host = inbound.stream->socket().local_endpoint(ignored).address().to_string();
+  return {.host = std::string(absl::StripPrefix(host, "::ffff:")), .port = port->hub()->statistics.tcp_port};
+}
+
+class SentinelConnection final : public Channel {
+ public:
+  SentinelConnection(Port* port, Inbound inbound)
+      : Channel(port, std::move(inbound)),
+        session_(port->hub()->options.sentinel->name, RedisAddressFor(port, inbound_)),
+        timer_(port->context()) {}
+
+  void FollowRoute() override {}
+
+  void AnnounceMaster() override {
+    if (is_closed_) return;
+    if (output_.size() > kTightOutputBytesMax) return CloseForLimit("it does not read its Sentinel messages");
+    session_.Announce(&output_);
+    Pump();
+  }
+
+  void Drain() override { Close(); }
+
+  void Close() override {
+    if (std::exchange(is_closed_, true)) return;
+    error_code ignored;
+    inbound_.stream->socket().close(ignored);
+    timer_.cancel();
+  }
+
+ private:
+  void Begin() override { Pump(); }
+
+  void Pump() {
+    if (is_closed_ || !sending_.empty()) return;
+    if (!input_.empty()) Answer();
+    if (!output_.empty()) return Write();
+    if (session_.IsOver()) return Close();
+    if (input_.empty() && !is_reading_) Read();
+  }
+
+  void Answer() {
+    const SentinelWatch& watch = port_->sentinel_watch();
+    const SentinelSession::View view = {watch.Serves(), port_->hub()->statistics.members - 1};
+    if (!view.serves && watch.HasJustServed()) {
+      timer_.expires_after(std::chrono::milliseconds(SentinelWatch::kPollMs));
+      return timer_.async_wait([self = Share(this)](error_code error) {
+        if (!error) self->Pump();
+      });
+    }
+    while (!input_.empty() && !session_.IsOver() && output_.size() < kReadBytesMin)
+      session_.Answer(&input_, view, &output_);
+  }
+
+  void Read() {
+    is_reading_ = true;
+    inbound_.stream->Read(buffer_, [self = Share(this)](error_code error, size_t bytes) {
+      if (error) return self->Close();
+      self->is_reading_ = false;
+      self->input_ = {self->buffer_.data(), bytes};
+      self->Pump();
+    });
+  }
+
+  void Write() {
+    sending_ = std::exchange(output_, {});
+    inbound_.stream->Write(sending_, [self = Share(this)](error_code error, size_t) {
+      if (error) return self->Close();
+      self->sending_.clear();
+      self->Pump();
+    });
+  }
+
+  SentinelSession session_;
+  asio::steady_timer timer_;
+  std::vector<char> buffer_ = std::vector<char>(kReadBytesMin);
+  absl::string_view input_;  // The part of buffer_ that the session has not consumed.
+  std::string output_;
+  std::string sending_;  // Empty unless a write is pending.
+  bool is_reading_ = false;
+};
+
+}  // namespace
+
+void StartSentinelConnection(Port* port, Inbound inbound) {
+  std::make_shared<SentinelConnection>(port, std::move(inbound))->Start();
+}
+
+}  // namespace lamppost::kv::redis

@@ -1,0 +1,182 @@
+#include "services/kv/redis/session/sentinel_session.h"
+
+#include <initializer_list>
+#include <optional>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "services/kv/redis/commands/command.h"
+#include "services/kv/redis/protocol/glob.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+constexpr absl::string_view kSwitchChannel = "+switch-master";
+constexpr absl::string_view kNoMaster = "LOADING this node may not serve now; ask the other one";
+
+void ReplyWords(std::initializer_list<absl::string_view> words, Reply* reply) {
+  for (const absl::string_view word : words) reply->Bulk(word);
+}
+
+}  // namespace
+
+void SentinelSession::Answer(absl::string_view* input, const View& view, std::string* output) {
+  Reply reply(output, version_);
+  const absl::StatusOr<std::optional<Request>> request =
+      parser_.Parse(input, {.bytes_max = kRequestBytesMax});
+  // The parser's limit does not cover inline commands.
+  const size_t bytes = request.ok() && *request ? BytesOf(**request) : parser_.bytes();
+  is_over_ = !request.ok() || bytes > kRequestBytesMax;
+  if (is_over_) {
+    return reply.Error(absl::StrCat("ERR Protocol error: the Sentinel port takes requests of at most ",
+                                    kRequestBytesMax, " bytes in the protocol of Redis"));
+  }
+  if (*request) Run(**request, view, &reply);
+}
+
+void SentinelSession::Run(const Request& request, const View& view, Reply* reply) {
+  const std::string command = absl::AsciiStrToLower(request[0]);
+  const Kind kind = command.starts_with('p') ? Kind::kPattern : Kind::kChannel;
+  if (command == "sentinel" && request.size() > 1) return AnswerQuestion(request, view, reply);
+  if (IsOneOf(command, {"subscribe", "psubscribe"})) return Subscribe(kind, request, reply);
+  if (IsOneOf(command, {"unsubscribe", "punsubscribe"})) return Unsubscribe(kind, request, reply);
+  if (IsOneOf(command, {"hello", "auth", "ping"})) {
+    // Suppose that the first sentinel of Lettuce names no master. Lettuce then asks the same one again,
+    // unless its greeting fails. A subscriber should stay, so its PING always succeeds.
+    return view.serves || !subscriptions_.empty() ? Greet(request, reply) : reply->Error(kNoMaster);
+  }
+  if (command == "client" && request.size() > 2 &&
+      IsOneOf(absl::AsciiStrToLower(request[1]), {"setname", "setinfo"}))
+    return reply->Ok();
+  if (command == "info") return reply->Verbatim(Info(view));
+  if (command == "role") {
+    reply->Array(2);
+    reply->Bulk("sentinel");
+    reply->Array(view.serves ? 1 : 0);
+    if (view.serves) reply->Bulk(name_);
+    return;
+  }
+  is_over_ = command == "quit";
+  if (is_over_) return reply->Ok();
+  reply->Error(absl::StrCat("ERR unknown command '", request[0].substr(0, kNameBytesMax),
+                            "': this is the Sentinel port; the Redis port is ", address_.HostPort()));
+}
+
+void SentinelSession::Greet(const Request& request, Reply* reply) {
+  const std::string command = absl::AsciiStrToLower(request[0]);
+  if (command == "hello") return Hello(request, reply);
+  if (command == "auth") return reply->Ok();
+  const std::string text = request.size() > 1 ? request[1] : "";
+  if (version_ == Resp::k2 && !subscriptions_.empty()) {
+    reply->Array(2);
+    return ReplyWords({"pong", text}, reply);
+  }
+  request.size() > 1 ? reply->Bulk(text) : reply->Simple("PONG");
+}
+
+void SentinelSession::Hello(const Request& request, Reply* reply) {
+  if (request.size() > 1) {
+    if (!IsOneOf(request[1], {"2", "3"})) return reply->Error("NOPROTO unsupported protocol version");
+    version_ = request[1] == "3" ? Resp::k3 : Resp::k2;
+    reply->set_version(version_);
+  }
+  reply->Map(6);
+  ReplyWords({"server", "redis", "version", kRedisVersion, "proto"}, reply);
+  reply->Integer(static_cast<int>(version_));
+  reply->Bulk("id");
+  reply->Integer(0);
+  ReplyWords({"mode", "sentinel", "modules"}, reply);
+  reply->Array(0);
+}
+
+void SentinelSession::AnswerQuestion(const Request& request, const View& view, Reply* reply) {
+  Subcommand question(request);
+  if (question.Is("masters", 2)) {
+    reply->Array(view.serves ? 1 : 0);
+    if (view.serves) DescribeMaster(view, reply);
+    return;
+  }
+  if (question.Is("replicas", 3) || question.Is("slaves", 3) || question.Is("sentinels", 3))
+    return reply->Array(0);
+  if (question.Is("failover", 3))
+    return reply->Error("ERR the Sentinel port changes nothing; use lamppost hand-over");
+  const bool wants_address = question.Is("get-master-addr-by-name", 3);
+  if (!wants_address && !question.Is("master", 3)) return question.Reject(reply);
+  if (request[2].size() > kNameBytesMax)
+    return reply->Error(absl::StrCat("ERR the name has more than the allowed ", kNameBytesMax, " bytes"));
+  name_ = request[2];
+  if (!view.serves) return wants_address ? reply->NullArray() : reply->Error(kNoMaster);
+  if (!wants_address) return DescribeMaster(view, reply);
+  reply->Array(2);
+  ReplyWords({address_.host, absl::StrCat(address_.port)}, reply);
+}
+
+void SentinelSession::DescribeMaster(const View& view, Reply* reply) const {
+  reply->Map(6);
+  ReplyWords({"name", name_, "ip", address_.host, "port", absl::StrCat(address_.port), "flags", "master",
+              "num-slaves", "0", "num-other-sentinels", absl::StrCat(view.peers)},
+             reply);
+}
+
+std::string SentinelSession::Info(const View& view) const {
+  std::string text = absl::StrCat(
+      "# Server\r\nredis_version:", kRedisVersion,
+      "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:", view.serves ? 1 : 0, "\r\n");
+  if (view.serves) {
+    absl::StrAppend(&text, "master0:name=", name_, ",status=ok,address=", address_.HostPort(),
+                    ",slaves=0,sentinels=", view.peers + 1, "\r\n");
+  }
+  return text;
+}
+
+void SentinelSession::Subscribe(Kind kind, const Request& request, Reply* reply) {
+  const absl::string_view verb = kind == Kind::kPattern ? "psubscribe" : "subscribe";
+  if (request.size() == 1) return reply->Error(WrongArity(verb));
+  for (const std::string& name : absl::MakeConstSpan(request).subspan(1)) {
+    const bool has_room = subscriptions_.size() < kSubscriptionsMax || subscriptions_.contains({kind, name});
+    if (!has_room || name.size() > kNameBytesMax) {
+      return reply->Error(absl::StrCat("ERR the Sentinel port allows ", kSubscriptionsMax,
+                                       " subscriptions of at most ", kNameBytesMax, " bytes"));
+    }
+    size_t work = 0;
+    subscriptions_[{kind, name}] =
+        kind == Kind::kPattern ? Glob(name, &work).Matches(kSwitchChannel, &work) : name == kSwitchChannel;
+    Confirm(verb, &name, reply);
+  }
+}
+
+void SentinelSession::Unsubscribe(Kind kind, const Request& request, Reply* reply) {
+  const absl::string_view verb = kind == Kind::kPattern ? "punsubscribe" : "unsubscribe";
+  std::vector<std::string> names(request.begin() + 1, request.end());
+  for (const auto& [subscription, matches] : subscriptions_) {
+    if (request.size() == 1 && subscription.first == kind) names.push_back(subscription.second);
+  }
+  if (names.empty()) Confirm(verb, nullptr, reply);
+  for (const std::string& name : names) {
+    subscriptions_.erase({kind, name});
+    Confirm(verb, &name, reply);
+  }
+}
+
+void SentinelSession::Confirm(absl::string_view verb, const std::string* name, Reply* reply) const {
+  reply->Push(3);
+  reply->Bulk(verb);
+  name == nullptr ? reply->Null() : reply->Bulk(*name);
+  reply->Integer(std::ssize(subscriptions_));
+}
+
+// The message has the old address and the new one. A node knows only its own, and clients need only the new.
+void SentinelSession::Announce(std::string* output) const {
+  const std::string address = absl::StrCat(" ", address_.host, " ", address_.port);
+  Reply reply(output, version_);
+  for (const auto& [subscription, matches] : subscriptions_) {
+    if (!matches) continue;
+    const bool is_pattern = subscription.first == Kind::kPattern;
+    reply.Push(is_pattern ? 4 : 3);
+    is_pattern ? ReplyWords({"pmessage", subscription.second}, &reply) : reply.Bulk("message");
+    ReplyWords({kSwitchChannel, absl::StrCat(name_, address, address)}, &reply);
+  }
+}
+
+}  // namespace lamppost::kv::redis

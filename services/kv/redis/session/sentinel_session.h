@@ -1,0 +1,72 @@
+// One client of the Sentinel port, from its requests to their replies (docs/failover.md). It knows no socket.
+//
+// A node that serves names itself as the master, also if it is the replica. So it needs no address of its
+// peer, and names a node that the client has just reached. It lists no replicas and no other sentinels.
+//
+// The port shares nothing with the sessions of the Redis port: no keys, channels or users. It has nothing to
+// protect, so it accepts any password, and checks none.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_SENTINEL_SESSION_H_
+#define LAMPPOST_SERVICES_KV_REDIS_SESSION_SENTINEL_SESSION_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "absl/strings/string_view.h"
+#include "services/common/address.h"
+#include "services/kv/redis/protocol/reply.h"
+#include "services/kv/redis/protocol/request_parser.h"
+
+namespace lamppost::kv::redis {
+
+class SentinelSession {
+ public:
+  // With these limits, the memory of a client stays below kIdleClientBytesMax.
+  static constexpr size_t kRequestBytesMax = size_t{4} << 10;
+  static constexpr size_t kNameBytesMax = 128;  // Of a master, a channel or a pattern.
+  static constexpr size_t kSubscriptionsMax = 16;
+
+  // The present state of the node.
+  struct View {
+    bool serves = false;
+    size_t peers = 0;
+  };
+
+  // name: the master's name, until the client asks for another one. address: of the node's Redis port.
+  SentinelSession(std::string name, Address address) : name_(std::move(name)), address_(std::move(address)) {}
+
+  // Consumes *input up to the end of the next request, and appends the reply to *output. REQUIRES: !IsOver.
+  void Answer(absl::string_view* input, const View& view, std::string* output);
+  // Appends the message +switch-master for each subscription that it matches.
+  void Announce(std::string* output) const;
+  // Whether the client has sent QUIT or an invalid request. Disconnect it after the output.
+  bool IsOver() const { return is_over_; }
+
+ private:
+  enum class Kind { kChannel, kPattern };
+
+  void Run(const Request& request, const View& view, Reply* reply);
+  void Greet(const Request& request, Reply* reply);
+  void Hello(const Request& request, Reply* reply);
+  void AnswerQuestion(const Request& request, const View& view, Reply* reply);
+  void DescribeMaster(const View& view, Reply* reply) const;
+  std::string Info(const View& view) const;
+  void Subscribe(Kind kind, const Request& request, Reply* reply);
+  void Unsubscribe(Kind kind, const Request& request, Reply* reply);
+  void Confirm(absl::string_view verb, const std::string* name, Reply* reply) const;
+
+  std::string name_;
+  const Address address_;
+  RequestParser parser_;
+  Resp version_ = Resp::k2;
+  std::map<std::pair<Kind, std::string>, bool> subscriptions_;  // Whether each one matches +switch-master.
+  bool is_over_ = false;
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_SESSION_SENTINEL_SESSION_H_
