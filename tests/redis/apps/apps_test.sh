@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs unmodified Redis clients and frameworks against two nodes. tools/run.d/lib/registry_tools.sh installs them and
-# sets $REDIS_PYTHON, $REDIS_NODE and $REDIS_GO. If the software of a suite is missing, the suite is skipped.
+# sets $REDIS_PYTHON, $REDIS_NODE, $REDIS_GO and $REDIS_JAVA. If the software of a suite is missing, it is skipped.
 #
 # usage: apps_test.sh SUITE LAMPPOST_KV LAMPPOST
 set -euo pipefail
@@ -70,6 +70,13 @@ case $1 in
     command -v php >/dev/null || skip "PHP is not installed"
     with_control python3 -m unittest -v streams_test.PlainTest
     python3 -m unittest -v streams_test.WitnessTest
+    ;;
+  sentinel_clients)
+    for tool in REDIS_PYTHON REDIS_NODE REDIS_GO REDIS_JAVA; do need "$tool"; done
+    copy_scripts
+    export CLASSPATH="$SCRIPTS:${REDIS_JAVA%/*}/*"
+    "${REDIS_JAVA}c" -d "$SCRIPTS" "$tests/Sentinel.java"
+    python3 -m unittest -v sentinel_clients_test
     ;;
   backlog)
     need REDIS_PYTHON

@@ -17,7 +17,7 @@ need_test_tools() {
   [ -z "$1" ] || tools+=(buf redis_server grpc_python redis_python redis_node luajit porcupine)
   if [ "$1" = --all ]; then
     need_packages all chaos
-    tools+=(oldest_grpc_python redis_8 valkey redis_go)
+    tools+=(oldest_grpc_python redis_8 valkey redis_go redis_java)
   fi
   for tool in "${tools[@]}"; do _need_tool "$tool"; done
 }

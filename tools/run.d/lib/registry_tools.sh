@@ -28,6 +28,7 @@ export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
+export REDIS_JAVA='' WHY_NO_REDIS_JAVA=''
 export KVROCKS='' WHY_NO_KVROCKS=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export LUAJIT='' WHY_NO_LUAJIT=''
@@ -171,6 +172,28 @@ _redis_node() {
   echo "$dir/node"
 }
 
+# Prints the path of a link to Java that has javac and the libraries of tests/redis/apps/pom.xml beside it, or the
+# reason why they are not available.
+_redis_java() {
+  local dir
+  dir=$LAMPPOST_CACHE/maven/redis-apps-$(cksum <"$_redis_apps/pom.xml" | cut -d ' ' -f 1)
+  if ! command -v mvn >/dev/null || ! command -v javac >/dev/null; then
+    echo "a JDK with Maven is not installed"
+    return 77
+  fi
+  if [ ! -x "$dir/java" ]; then
+    say "installing Lettuce and Jedis from Maven Central into .cache/"
+    mkdir -p "$dir"
+    cp "$_redis_apps/pom.xml" "$dir"
+    if ! (cd "$dir" && timeout "$_install_seconds" mvn -q -B dependency:copy-dependencies -DoutputDirectory=. >&2); then
+      echo "Maven Central cannot be reached, or lacks the libraries of tests/redis/apps/pom.xml"
+      return 77
+    fi
+  fi
+  ln -sf "$(command -v javac)" "$(command -v java)" "$dir"
+  echo "$dir/java"
+}
+
 # _go_program NAME FOLDER GO_ARG…: prints the path of the program that go builds from a folder of this project, or the
 # reason why it is not available. Bazel cannot compile it, because its actions have no network.
 _go_program() {
@@ -262,6 +285,7 @@ find_luajit() {
 }
 find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test -c -vet=off; }
+find_redis_java() { _find REDIS_JAVA _redis_java; }
 find_porcupine() { _find PORCUPINE _go_program porcupine tests/redis/porcupine build -buildvcs=false; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
 find_compose() { _find COMPOSE _conda_tool docker-compose "$COMPOSE_VERSION"; }

@@ -1,0 +1,19 @@
+<!-- The libraries of Sentinel.java. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>lamppost</groupId>
+  <artifactId>redis-apps</artifactId>
+  <version>0</version>
+  <dependencies>
+    <dependency>
+      <groupId>io.lettuce</groupId>
+      <artifactId>lettuce-core</artifactId>
+      <version>7.9.0.RELEASE</version>
+    </dependency>
+    <dependency>
+      <groupId>redis.clients</groupId>
+      <artifactId>jedis</artifactId>
+      <version>8.0.2</version>
+    </dependency>
+  </dependencies>
+</project>
