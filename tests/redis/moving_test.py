@@ -62,8 +62,7 @@ class FindingsTest(MovingTest):
         self.connect(self.redis).call("SUBSCRIBE", "__sentinel__:hello")
         self.start_redis("--replicaof", "127.0.0.1", self.redis.redis_port, "--dir", self.folder())
         wait_for("the replica", lambda: b"connected_slaves:1" in self.source.call("INFO"))
-        expected = {"geo sets", "user app", "notify-keyspace-events xE", "client-side caching", "Sentinel",
-                    "replicas"}
+        expected = {"user app", "notify-keyspace-events xE", "client-side caching", "replicas"}
         library = "#!lua name=shop\nredis.register_function('one', function() return 1 end)"
         # Only some servers have these features.
         for subject, command in [("function library shop", ("FUNCTION", "LOAD", library)),
@@ -130,10 +129,10 @@ class FindingsTest(MovingTest):
                 self.assertEqual(isinstance(reply, Error) and "unknown" in reply.text, name not in listed, name)
 
     def test_says_what_it_could_not_check(self):
-        hidden = [word for name in ("CONFIG", "INFO", "ACL", "PUBSUB") for word in ("--rename-command", name, "")]
+        hidden = [word for name in ("CONFIG", "INFO", "ACL") for word in ("--rename-command", name, "")]
         managed, _ = self.start_redis(*hidden)
         self.assertEqual(self.findings("import", managed, "--dry-run", kind="not_checked").keys(), {
-            "function libraries", "users", "keyspace notifications", "Sentinel", "geo sets", "commands",
+            "function libraries", "users", "keyspace notifications", "commands",
             "Cluster mode, replicas, client-side caching", "eviction, cached scripts",
         } - ({"function libraries"} if succeeds(self.source, "FUNCTION LIST") else set()))
 
@@ -225,6 +224,19 @@ class ExportTest(RoundTripTest):
         fill_randomly(source, seed=1, keys=400)
         self.node.call("SCRIPT", "LOAD", "return 1")  # The node stores it under a key of its own.
         self.assert_round_trip(redis, source)
+
+    def test_a_geo_set_moves_in_and_out(self):
+        redis, source = self.start_redis()
+        source.call("GEOADD", "shops", 13.4, 52.5, "Berlin", 2.35, 48.85, "Paris", -74, 40.7, "New York")
+        self.move("import", redis, "--dry-run")
+        self.move("import", redis)
+        for each in source, self.node:
+            self.assertEqual(each.call("GEOADD", "shops", 12.5, 41.9, "Rome"), 1)
+        self.move("export", self.redis)
+        search = "GEOSEARCH shops FROMMEMBER Rome BYRADIUS 2000 km ASC WITHDIST WITHHASH".split()
+        expected = source.call(*search)
+        self.assertEqual([name for name, *_ in expected], [b"Rome", b"Paris", b"Berlin"])
+        self.assertEqual([self.node.call(*search), self.target.call(*search)], [expected] * 2)
 
     def test_replaces_keys_and_counts_the_others(self):
         self.fill_list(2)

@@ -63,11 +63,6 @@ void ReportNotifications(const RedisReply& settings, CopyReport* report) {
                   "is not copied: a node notifies by default, and names the stored change, not the command");
 }
 
-void ReportSentinels(const RedisReply& subscribers, CopyReport* report) {
-  if (subscribers.Member("__sentinel__:hello").integer == 0) return;
-  report->Differs("Sentinel", "watches this Redis, but cannot watch nodes; connect the clients to the nodes");
-}
-
 // Returns the number of calls of each command that has run, by its name in lower case.
 std::map<std::string, int64_t> CommandCalls(const RedisInfo& info) {
   std::map<std::string, int64_t> calls;
@@ -95,15 +90,6 @@ void ReportInfo(const RedisInfo& info, CopyReport* report) {
                     "this replica has lost its master, so its keys may be old; import the master");
   if (info.Number("tracking_clients") != 0)
     report->Differs("client-side caching", "a node has no CLIENT TRACKING; turn it off in the clients");
-}
-
-// A geo set is a sorted set, so only the statistics reveal it.
-void ReportGeoSets(const RedisInfo& info, CopyReport* report) {
-  const std::map<std::string, int64_t> calls = CommandCalls(info);
-  if (calls.empty()) return report->NotChecked("geo sets", "Redis does not show INFO commandstats");
-  if (std::ranges::any_of(calls, [](const auto& each) { return absl::StartsWith(each.first, "geo"); }))
-    report->Differs("geo sets",
-                    "are copied as sorted sets, if there still are any: a node has no geo commands");
 }
 
 std::optional<std::set<std::string>> CommandsOfNodes() {
@@ -154,8 +140,7 @@ absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyRepo
            {"function libraries", {"FUNCTION", "LIST"}, ReportLibraries, is_before_7},
            {"search indexes", {"FT._LIST"}, ReportSearchIndexes, true},
            {"users", {"ACL", "USERS"}, ReportRedisUsers},
-           {"keyspace notifications", {"CONFIG", "GET", "notify-keyspace-events"}, ReportNotifications},
-           {"Sentinel", {"PUBSUB", "NUMSUB", "__sentinel__:hello"}, ReportSentinels}}) {
+           {"keyspace notifications", {"CONFIG", "GET", "notify-keyspace-events"}, ReportNotifications}}) {
     const absl::StatusOr<std::vector<RedisReply>> replies = redis->Pipeline({check.command});
     if (!replies.ok()) return replies.status();
     const RedisReply& reply = replies->front();
@@ -166,7 +151,6 @@ absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyRepo
     }
   }
   ReportInfo(info, report);
-  ReportGeoSets(info, report);
   return absl::OkStatus();
 }
 
