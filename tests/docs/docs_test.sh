@@ -2,8 +2,8 @@
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
 # which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8004, 8080, 8100, 8101,
-# 5000 to 5003, 6379, 6380, 6382 and 6383 by free ones. Commands of ./run are not executed; the test only checks that
-# their verbs exist. $! is the latest server.
+# 5000 to 5003, 6379, 6380, 6382, 6383, 26379 and 26380 by free ones. Commands of ./run are not executed; the test only
+# checks that their verbs exist. $! is the latest server.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
@@ -38,12 +38,12 @@ trap finish EXIT
 free_ports() {
   # All sockets are open at the same time, so that the ports differ.
   python3 -c 'import socket
-s = [socket.socket() for _ in range(14)]
+s = [socket.socket() for _ in range(16)]
 for one in s: one.bind(("127.0.0.1", 0))
 print(*[one.getsockname()[1] for one in s])'
 }
 read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc port_console \
-  redis_a redis_b redis_token redis_source port_own < <(free_ports)
+  redis_a redis_b redis_token redis_source sentinel_a sentinel_b port_own < <(free_ports)
 export LAMPPOST_NODE=127.0.0.1:$port_a # Replaces the default node of commands without --node.
 
 # Writes the files that a page contains.
@@ -89,6 +89,7 @@ to_local() {
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
     -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
     -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6382\b|$redis_token|" \
+    -e "s|\b26379\b|$sentinel_a|; s|\b26380\b|$sentinel_b|" \
     -e "s|\b6383\b|$redis_source|; s|redis-cli |&--no-raw |; s|^redis-server|${path_of[redis-server]}|" \
     -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|"
 }
