@@ -39,6 +39,11 @@ void GarbageCollector::LoadTombstoneAges() {
     group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
 }
 
+// A sweep keeps the stable counter with which it has begun.
+void GarbageCollector::SetEarly(bool is_early) {
+  is_early_ = is_early || (is_early_ && (key_tombstones_.IsSweeping() || element_tombstones_.IsSweeping()));
+}
+
 // A removed node does not hear of new members, so it cannot know what is stable.
 void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
@@ -57,9 +62,15 @@ void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
 // Returns true if the tombstone is gone now. Keeps tombstones of unfinished Syncs, and those that are not
 // yet durable on this node: the stable counter is the lowest one among incarnations with durable writes, so
 // it can be above a tombstone of an incarnation that has none yet.
+//
+// Suppose that a client has put a key at a member that is now given up, and has deleted it here with its
+// session. The tombstone stays until that Put has arrived.
 bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp& tombstone) {
   if (!data_->version_vector().Covers(tombstone) || !data_->durable().Covers(tombstone)) return false;
   if (IsClientKey(key) && table_->collections()->IsSweeping(key)) return false;
+  if (const Version* const version = is_early_ ? table_->Find(key).value_or(nullptr) : nullptr) {
+    if (!IsWithin(data_->version_vector(), *version)) return false;
+  }
   if (!table_->Drop(key).ok()) return false;
   data_->NoteCollected(key, tombstone);
   return true;

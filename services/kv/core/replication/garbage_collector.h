@@ -42,6 +42,8 @@ class GarbageCollector {
     element_tombstones_.Stored(counter);
   }
 
+  // Whether the stable counter leaves out members that are given up. Call it in each group.
+  void SetEarly(bool is_early);
   // Removes tombstones for good that have been stable for long enough. `stable`: as for TombstoneCollector.
   void CollectTombstones(TombstoneCollector::Stable stable);
   // No version of this node expires earlier.
@@ -83,6 +85,7 @@ class GarbageCollector {
   uint64_t expiry_due_ms_ = 0;
   uint64_t collections_due_ms_ = 0;
   uint64_t stable_counter_ = 0;
+  bool is_early_ = false;
 };
 
 }  // namespace lamppost::kv

@@ -231,6 +231,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   if (!node_.IsDecided()) DecideIncarnation();
   if (members_.ReviewAbsences(authority_, is_disk_short_ || evictor_.IsCrowded()))
     horizon_ = HorizonTracker();
+  collector_.SetEarly(members_.HasGivenUpAny());
   collector_.BeginGroup();
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
