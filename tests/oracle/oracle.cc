@@ -331,15 +331,21 @@ bool Oracle::Trial::HasExpiredEntry(const Case& accused) const {
 }
 
 // The ledger keeps no group elements. So one can vanish where an entry of its stream would go to the ledger:
-// if it is undone, or if it or a later write of its key meets a concurrent one.
+// if it is undone, or if it or a later write of its key meets a concurrent one, which may be an early expiry.
 bool Oracle::Trial::IsContestedGroupElement(const Case& accused) const {
   const std::vector<const RecordedWrite*>& writes = WritesOfKey(accused);
   const auto is_contested = [&](const RecordedWrite* write) {
     const auto is_rival = [&](const RecordedWrite* other) { return AreConcurrent(*write, *other); };
     return Knew(*write, accused.write) && absl::c_any_of(writes, is_rival);
   };
+  const auto [first, end] = oracle_.early_expiries_.equal_range(accused.write.key);
+  const auto is_concurrent = [&](const auto& removal) {
+    const kv::VersionVector& past = removal.second.first;
+    return !past.Covers(accused.write.timestamp) && !past.IsCoveredBy(accused.write.past);
+  };
   return kv::IsGroupElementKey(accused.change.place) &&
-         (accused.write.is_undone || absl::c_any_of(writes, is_contested));
+         (accused.write.is_undone || absl::c_any_of(writes, is_contested) ||
+          std::any_of(first, end, is_concurrent));
 }
 
 // A disk has silently lost a version that held the write, or the header of its collection.
