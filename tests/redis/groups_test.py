@@ -120,6 +120,10 @@ class OneNodeTest(ServerTest):
             while read(client, "a", count=0):
                 pass
             self.assertEqual(client.call("XPENDING", "s", "g")[0], entries)
+            again = ["0"]
+            while part := read(client, "a", count=0, position=again[-1]):
+                again += part
+            self.assertEqual(len(again) - 1, entries)
 
     def test_a_dump_has_the_groups_and_get_shows_only_the_entries(self):
         source, target = self.start_node(), self.start_node()

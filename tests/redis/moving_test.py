@@ -281,6 +281,11 @@ class ExportTest(RoundTripTest):
         self.assertRegex(self.move("export", self.redis, exit_code=3)["message"], "evicted|OOM")
         self.assertEqual(contents(self.target), {b"list": b"old"})
 
+    def test_a_stream_whose_last_id_is_below_a_deleted_one(self):
+        self.connect(self.node).pipeline("XADD s 1 f v", "XADD s 5 f v", "XDEL s 5", "XSETID s 2")
+        self.move("export", self.redis)
+        self.assertEqual(self.target.pipeline("XLEN s", "XADD s 3 f v"), [1, b"3-0"])
+
     def test_reports_evictions(self):
         self.connect(self.node).pipeline(*[("SET", i, "x" * 16384) for i in range(1000)])
         self.target.pipeline("CONFIG SET maxmemory 10mb", "CONFIG SET maxmemory-policy allkeys-lru")

@@ -65,6 +65,11 @@ class OneNodeTest(ServerTest):
         while (message := listener.read()) != [b"pong", b""]:
             self.assertEqual(message[2:], switch_to(self.node, b"mymaster"))
 
+    def test_import_asks_for_the_master(self):
+        port = self.start_sentinel().socket.getpeername()[1]
+        with self.assertRaisesRegex(AssertionError, "is a Sentinel, which has no keys"):
+            PROGRAMS.run("import", f"redis://127.0.0.1:{port}", "--dry-run")
+
     def test_a_client_takes_little_memory(self):
         client = self.start_sentinel()
         replies = client.pipeline(*[("SUBSCRIBE", i) for i in range(17)],
@@ -83,6 +88,13 @@ class OneNodeTest(ServerTest):
             deaf.send(b"SENTINEL MASTERS\n" * 6_000_000)
         self.assertEqual(self.sentinel().call(*ASK), address_of(self.node))
         self.assertLess(self.node.peak_memory_bytes() - before, 32 << 20)
+
+    def test_its_clients_give_way_to_those_of_the_redis_port(self):
+        self.start_sentinel("--memory-bytes-max", "128MiB")
+        seats = int(self.connect(self.node).call("CONFIG", "GET", "maxclients")[1])
+        strangers = [self.sentinel() for _ in range(seats)]
+        self.assertEqual(strangers[-1].call("PING"), "PONG")
+        self.assertEqual(self.connect(self.node).call("PING"), "PONG")
 
     def test_wrong_options_are_explained(self):
         port = "--redis-sentinel-port", 26379

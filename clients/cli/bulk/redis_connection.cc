@@ -177,6 +177,11 @@ absl::Status RedisConnection::Connect() {
   commands.push_back({"INFO", "server"});            // Needs more rights than reading does.
   const absl::StatusOr<std::vector<RedisReply>> replies = Exchange(commands);
   if (!replies.ok()) return replies.status();
+  if (ParseRedisInfo(replies->back()).Text("redis_mode") == "sentinel") {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
+                     absl::StrCat(url_.address.HostPort(),
+                                  " is a Sentinel, which has no keys; give the address of its master"));
+  }
   for (size_t i = 0; i < required; ++i) {
     if ((*replies)[i].is_error) return Rejection(commands[i], (*replies)[i]);
   }

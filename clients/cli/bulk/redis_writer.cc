@@ -182,9 +182,12 @@ void RedisWriter::QueueStream(const std::string& name, const kv::v1::GetResponse
   const auto id = [](const std::string& text) { return text.empty() ? "0-0" : text; };
   RedisCommand set_id = {"XSETID", name, id(counters.last_id())};
   if (has_stream_counters_) {
+    // XSETID can lower the last id below a deleted one, but rejects the two together.
+    const bool is_above =
+        kv::ParseStreamIdText(counters.max_deleted_id()) > kv::ParseStreamIdText(counters.last_id());
     set_id.insert(set_id.end(),
                   {"ENTRIESADDED", absl::StrCat(std::max(counters.entries_added(), stream_entries_)),
-                   "MAXDELETEDID", id(counters.max_deleted_id())});
+                   "MAXDELETEDID", id(is_above ? counters.last_id() : counters.max_deleted_id())});
   }
   Queue(std::move(set_id));
 }

@@ -478,7 +478,12 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
   std::string version = VersionText(current.version());
   const uint64_t counter = current.version().counter();
   if (IsHybridCounter(counter)) absl::StrAppend(&version, " (", ReadableCounter(counter), ")");
-  if (current.merged()) absl::StrAppend(&version, ", written by that node to merge concurrent versions");
+  if (current.merged()) {
+    // The header of a collection does not tell a merge from the other writes that add no element.
+    absl::StrAppend(&version, current.value().has_collection()
+                                  ? ", a merge, a removal of elements, or a change of a consumer group"
+                                  : ", written by that node to merge concurrent versions");
+  }
   table->Add({"  version", version});
   if (current.has_base() && !current.has_counter()) {
     table->Add({"  base", absl::StrCat(ReadableVersion(current.base()), ", the last put or delete")});

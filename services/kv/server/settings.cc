@@ -78,9 +78,9 @@ void DeclareSentinel(CLI::App* app, Flags* flags) {
          "redis-py; if not given, mymaster")
       ->type_name("NAME");
   app->add_option("--redis-sentinel-announce", flags->sentinel_announce,
-                  "Tell Sentinel clients that this node's Redis port is at this address; if not given, "
+                  "Tell Sentinel clients that this node's Redis port is at HOST:PORT; if not given, "
                   "--redis-port at the IP address that the client has reached")
-      ->type_name("HOST:PORT");
+      ->type_name("ADDRESS");
 }
 
 void DeclareStorage(CLI::App* app, Flags* flags) {

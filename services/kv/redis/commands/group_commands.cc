@@ -150,20 +150,27 @@ std::optional<std::vector<GroupSource>> FindGroupSources(const Call& call, const
   return sources;
 }
 
+// The limits of the entries that one stream contributes to a reply. The last entry may exceed the bytes.
+struct Portion {
+  uint64_t count;
+  uint64_t bytes;
+};
+
 // Suppose that a consumer gives no COUNT, and finds a large backlog. If its command exceeded a limit, so
 // would each retry. So it gets a part that fits well.
-StreamEntries TakePortion(const Call& call, const StreamRead& read, ConsumerGroup* group) {
+Portion PortionOf(const Call& call, const StreamRead& read) {
   constexpr uint64_t kMemoryBytesForAnEntry = 16 << 10;
-  if (read.count != 0) return group->TakeNext(read.count, UINT64_MAX);
+  if (read.count != 0) return {read.count, UINT64_MAX};
   const uint64_t streams = read.keys.count;
-  return group->TakeNext(1 + call.transaction.memory_bytes_max() / kMemoryBytesForAnEntry / streams,
-                         call.reply.bytes_max() / 4 / streams);
+  return {1 + call.transaction.memory_bytes_max() / kMemoryBytesForAnEntry / streams,
+          call.reply.bytes_max() / 4 / streams};
 }
 
 // As in Redis 7.0, a poll that finds nothing leaves no trace.
 StreamEntries DeliverNew(const Call& call, const StreamRead& read, ConsumerGroup* group) {
   const std::string& consumer = call.request[read.group_index + 1];
-  StreamEntries entries = TakePortion(call, read, group);
+  const Portion portion = PortionOf(call, read);
+  StreamEntries entries = group->TakeNext(portion.count, portion.bytes);
   if (!entries.empty()) group->NoteSeen(consumer);
   if (!read.needs_ack) return entries;
   for (const StreamEntry& entry : entries)
@@ -175,10 +182,15 @@ StreamEntries DeliverNew(const Call& call, const StreamRead& read, ConsumerGroup
 StreamEntries DeliverAgain(const Call& call, const StreamRead& read, StreamId after, ConsumerGroup* group) {
   constexpr int64_t kSeenPrecisionMs = 1000;
   const std::string& consumer = call.request[read.group_index + 1];
+  const Portion portion = PortionOf(call, read);
   StreamEntries entries;
-  for (const PendingEntry& pending : group->ReadPending({consumer, after + 1}, read.count)) {
-    if (entries.emplace_back(FindEntry(call, group->stream(), pending.id)).bytes)
-      group->PutPending({pending.id, consumer, call.transaction.now_unix_ms(), pending.deliveries + 1});
+  uint64_t bytes = 0;
+  for (const PendingEntry& pending : group->ReadPending({consumer, after + 1}, portion.count)) {
+    const StreamEntry& entry = entries.emplace_back(FindEntry(call, group->stream(), pending.id));
+    if (!entry.bytes) continue;
+    group->PutPending({pending.id, consumer, call.transaction.now_unix_ms(), pending.deliveries + 1});
+    bytes += entry.bytes->size();
+    if (bytes >= portion.bytes) break;
   }
   const std::optional<uint64_t> seen_unix_ms = group->SeenUnixMs(consumer);
   if (!entries.empty() || !seen_unix_ms || IdleMs(call, *seen_unix_ms) >= kSeenPrecisionMs)

@@ -100,7 +100,7 @@ void Channel::EndIdle() {
 }
 
 void Channel::Trust() {
-  if (inbound_.seat == nullptr || std::exchange(is_trusted_, true)) return;
+  if (inbound_.seat == nullptr || inbound_.is_for_sentinel || std::exchange(is_trusted_, true)) return;
   port_->strangers_.erase(*inbound_.seat);
   port_->guard()->Trust([this] { return inbound_.name; });
 }

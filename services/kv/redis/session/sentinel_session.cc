@@ -102,7 +102,12 @@ void SentinelSession::AnswerQuestion(const Request& request, const View& view, R
   if (question.Is("failover", 3))
     return reply->Error("ERR the Sentinel port changes nothing; use lamppost hand-over");
   const bool wants_address = question.Is("get-master-addr-by-name", 3);
-  if (!wants_address && !question.Is("master", 3)) return question.Reject(reply);
+  if (!wants_address && !question.Is("master", 3)) {
+    return reply->Error(
+        "ERR unknown subcommand or wrong number of arguments; the Sentinel port answers MASTERS, and with a "
+        "name "
+        "GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS and SENTINELS");
+  }
   if (request[2].size() > kNameBytesMax)
     return reply->Error(absl::StrCat("ERR the name has more than the allowed ", kNameBytesMax, " bytes"));
   name_ = request[2];
