@@ -367,9 +367,14 @@ class ComparisonTest(ServerTest):
             self.assertCountEqual(node.call("GEORADIUSBYMEMBER", "world", centre, radius, "m"),
                                   [name for name, distance in zip(names, distances) if distance < radius])
 
+    def test_a_number_that_overflows_is_no_float(self):
+        for server in self.servers:
+            for command in "ZADD z 1e99999 a", "HINCRBYFLOAT h a 1e99999", "GEOADD g 1e99999 0 a":
+                self.assert_error(self.connect(server).call(*command.split()), "ERR value is not a valid float")
+
     def test_time_has_new_microseconds_at_each_call(self):
         script = "local t = {} for i = 1, 3 do for _ = 1, 5000 do end t[i] = redis.call('TIME') end return t"
-        for server in self.servers:
+        for server in self.servers if self.is_redis_7_0 else self.servers[1:]:  # Valkey stops a script's time.
             before_us = time.time_ns() // 1000
             replies = self.connect(server).pipeline(*[("EVAL", script, 0)] * 20)
             times_us = [int(seconds) * 10**6 + int(micros) for reply in replies for seconds, micros in reply]

@@ -3,7 +3,8 @@
 Each of the functions at the end returns the words of one command. `g` is the Generator.
 """
 
-NO_FLOATS = ["", "abc", "nan", " 1", "1 ", "1,5", "1e", "--1", b"1\0", "1e99999"]
+# No overflow: Redis 7.0 would keep its errno, and fail a later SORT for it.
+NO_FLOATS = ["", "abc", "nan", " 1", "1 ", "1,5", "1e", "--1", b"1\0", "1e9x"]
 SCORES = [0, 0, 1, 1, 2, 3, -1, -2, "1.5", "-0.25", "0.1", "+2", "01", ".5", "1e3", "-0", 100_000,
           1_700_000_000_000, 2**53, "1e-7", "1.5e300", "inf", "+inf", "-inf"]
 # Their sums are exact.
