@@ -442,6 +442,14 @@ void Node::WriteGroup() {
   UndoLog undo_log;
   if (has_undone_) {
     before = RedisVersions();
+    // A full Sync can follow the last step of the undo in its group, and drop keys that the peer has deleted.
+    const VersionVector& watermark = replica_->data_state().gc_watermark;
+    if (watermark != ReadState(*disk_).value().gc_watermark) {
+      const std::map<std::string, Version> at_peer = cluster_->nodes[NodeAt(0)]->RedisVersions();
+      std::erase_if(before, [&](const auto& entry) {
+        return !at_peer.contains(entry.first) && !cluster_->history.IsUnacknowledged(entry.second.timestamp);
+      });
+    }
     LAMPPOST_CHECK(undo_log.Load(*disk_).ok(), "the disk is not damaged");
   }
   for (const auto& [write, keys] : cluster_->recorder.Evictions(index_)) RecordEviction(write, keys);
