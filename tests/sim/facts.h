@@ -179,6 +179,7 @@ class Facts : public TimedObserver {
   // for this lower write.
   bool Outlives(const Timestamp& write, const std::string& key, const Timestamp& dropped) const;
   bool OutlivesAny(const Timestamp& write, const std::string& key) const;
+  bool WasDroppedEarly(const std::string& key) const { return early_drops_.contains(key); }
   // Whether the node had a write with this counter, or a higher one, while it had given up the other node.
   bool HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const;
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:

@@ -31,6 +31,9 @@ void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
       if (facts().Holds(node, change.key, write.timestamp)) continue;
       if (facts().IsCollectedBy(node, change.key, write.timestamp)) continue;
       if (facts().IsRotten(change.key)) continue;
+      // Suppose that C and D have given each other up. While D receives the full Sync of C, it can send its
+      // own to a third node. That one then loses a key that C has deleted before it gets C's GC watermark.
+      if (facts().WasDroppedEarly(change.key) && facts().IsCollected(change.key, write.timestamp)) continue;
       Violated(absl::StrCat("node ", NodeId(node), " covers ", ToString(write.timestamp), " of ", change.key,
                             " but has neither this nor a higher version"));
     }
