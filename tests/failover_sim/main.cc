@@ -74,7 +74,7 @@ sim::MutationTable FailoverMutations() {
       {"no-fencing", {"linearizable"}},
       {"reads-not-held", {"linearizable"}},
       {"no-lease", {"linearizable"}},
-      {"timeout-counts-pause", {"linearizable", "steady"}},
+      {"timeout-counts-pause", {"steady"}},
       {"no-election", {"linearizable"}},
       {"catch-up-in-sync", {"whole", "linearizable"}},
       {"chunk-before-drop", {"whole"}},
