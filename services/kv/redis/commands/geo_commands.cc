@@ -239,13 +239,25 @@ class GeoSearch {
   }
 
   // Without ASC or DESC, Redis promises no order. The nearest members then come first, too.
+  void KeepBest(std::vector<Match>* matches) const {
+    std::ranges::stable_sort(
+        *matches, {}, [&](const Match& match) { return is_descending_ ? -match.distance : match.distance; });
+    if (count_ && matches->size() > *count_) matches->resize(*count_);
+  }
+
+  // With COUNT, it holds at most twice that many matches, however many members the area has.
   std::vector<Match> Find() const {
     std::vector<Match> matches;
+    bool has_dropped = false;  // Further matches then reuse the memory.
     const auto wants_more = [&] { return !takes_any_ || matches.size() < *count_; };
     const auto visit = [&](const Collection::Element& element) {
-      if (const auto distance = area_.DistanceWithin(GeoPoint::FromScore(element.score()))) {
-        call_.Keep(element.name());
-        matches.push_back({{element.score(), std::string(element.name())}, *distance});
+      const std::optional<double> distance = area_.DistanceWithin(GeoPoint::FromScore(element.score()));
+      if (!distance) return true;
+      if (!has_dropped) call_.Keep(element.name());
+      matches.push_back({{element.score(), std::string(element.name())}, *distance});
+      if (count_ && matches.size() / 2 >= *count_) {
+        KeepBest(&matches);
+        has_dropped = true;
       }
       return wants_more();
     };
@@ -253,9 +265,7 @@ class GeoSearch {
       if (wants_more())
         set_.Walk(Order::kByScore, {ScoreKey(first), ScoreKey(end)}, Direction::kForward, visit);
     }
-    std::ranges::stable_sort(
-        matches, {}, [&](const Match& match) { return is_descending_ ? -match.distance : match.distance; });
-    if (count_ && matches.size() > *count_) matches.resize(*count_);
+    KeepBest(&matches);
     return matches;
   }
 
