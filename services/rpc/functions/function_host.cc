@@ -22,6 +22,8 @@
 namespace lamppost::rpc {
 namespace {
 
+constexpr size_t kBuiltInThreads = 16;  // Concurrent runs of built-in functions.
+
 bool SameProblems(const Registry& a, const Registry& b) {
   if (a.problems().size() != b.problems().size()) return false;
   for (size_t i = 0; i < a.problems().size(); ++i) {
@@ -51,7 +53,7 @@ class FunctionHost::Impl {
         ProgramHost::Start(launcher_.fd(), [this] { ReportLauncherGone(); });
     if (!programs.ok()) return HostFailed(programs.status());
     programs_ = *std::move(programs);
-    pool_ = std::make_shared<BuiltInPool>(options_.builtin_threads);
+    pool_ = std::make_shared<BuiltInPool>(kBuiltInThreads);
     if (absl::Status status = MakeBuiltIns(); !status.ok()) return status;
     if (options_.functions_directory.empty()) {
       registry_ = MakeRegistry({});

@@ -18,7 +18,6 @@ namespace lamppost::rpc {
 struct FunctionHostOptions {
   std::string functions_directory;  // Empty: built-in functions only.
   std::string counter_directory;    // For the function "counter"; created on demand.
-  size_t builtin_threads = 64;      // Concurrent runs of built-in functions.
   // Called if the launcher was killed: INTERNAL (LAUNCHER_GONE). All programs are dead, their outcomes are
   // unknown, and no run of a program will finish, so the process should end. Called at most once, on a thread
   // of the host, possibly before Start returns, and not after Stop.

@@ -139,7 +139,6 @@ absl::Status RpcServer::Open(Launcher launcher) {
   FunctionHostOptions host_options;
   host_options.functions_directory = settings_.functions_directory;
   host_options.counter_directory = settings_.counter_directory;
-  host_options.builtin_threads = settings_.builtin_threads;
   host_options.on_fatal_error = [this](const absl::Status& status) { TakeHostFailure(status); };
   absl::StatusOr<std::unique_ptr<FunctionHost>> host = FunctionHost::Start(
       host_options, std::move(launcher),

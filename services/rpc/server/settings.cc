@@ -38,7 +38,6 @@ struct Flags {
   std::string retention = "24h";
   size_t requests_max = 10'000;
   size_t records_max = 1'000'000;
-  size_t builtin_threads = 16;
   bool enable_faults = false;
 };
 
@@ -85,7 +84,6 @@ void Declare(CLI::App* app, Flags* flags) {
   add_limit("--requests-max", &flags->requests_max, 1'000'000, "Accept at most N concurrent requests");
   add_limit("--records-max", &flags->records_max, 1'000'000'000,
             "Store at most N requests; beyond it, new requests are rejected");
-  add_limit("--builtin-threads", &flags->builtin_threads, 256, "Run at most N built-in functions at a time");
 
   app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults, "Allow clients to inject faults into calls");
@@ -130,7 +128,6 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
       flags.counter_dir.empty() ? absl::StrCat(settings.data_directory, "/counters") : flags.counter_dir;
   settings.requests_max = flags.requests_max;
   settings.records_max = flags.records_max;
-  settings.builtin_threads = flags.builtin_threads;
   settings.faults = flags.enable_faults ? Faults::Mode::kEnabled : Faults::Mode::kDisabled;
   if (settings.store.kind == StoreChoice::Kind::kMemory) {
     settings.warnings.push_back(

@@ -37,7 +37,6 @@ struct Settings : ServerSettings {
   std::string counter_directory;
   size_t requests_max = 0;  // In progress.
   size_t records_max = 0;   // Stored.
-  size_t builtin_threads = 0;
   Faults::Mode faults = Faults::Mode::kDisabled;
 };
 

@@ -70,7 +70,6 @@ TEST(SettingsTest, NamesTheInvalidOptionInTheError) {
       {{"--port", "1", "--retention", "inf"}, "--retention"},
       {{"--port", "1", "--request-store", "redis"}, "--request-store"},
       {{"--port", "1", "--requests-max", "0"}, "--requests-max"},
-      {{"--port", "1", "--builtin-threads", "0"}, "--builtin-threads"},
       {{"--port", "1", "--colour", "red"}, "--colour"},
   };
   for (const auto& [arguments, expected] : cases) {

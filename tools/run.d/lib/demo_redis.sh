@@ -5,7 +5,6 @@
 declare -A REDIS_PORT
 
 ask_redis() { timeout 10 redis-cli -p "${REDIS_PORT[$1]}" --no-raw "${@:2}"; }
-redis_answers() { [ "$(ask_redis "$1" "${@:3}")" = "$2" ]; }
 
 # redis NODE REPLY COMMAND…: shows the command, and checks its reply.
 redis() {
