@@ -168,6 +168,8 @@ constexpr Description kAll[] = {
      "A search never returns to the higher counters that its first pass has dropped."},
     {Mutation::kFloorTooLow, Part::kStore, "floor-too-low",
      "The floor of a stored causal context implies counters that are too low."},
+    {Mutation::kFloorListsTooMuch, Part::kStore, "floor-lists-too-much",
+     "A floor record lists a write that its node does not have."},
     {Mutation::kShortenedTooEarly, Part::kStore, "shortened-too-early",
      "A session omits the entries of a floor record that it does not cover."},
     {Mutation::kFieldSumRestarts, Part::kStore, "field-sum-restarts",

@@ -104,6 +104,7 @@ enum class Mutation {
   kLogTrusted,
   kLaterPassesSkipped,
   kFloorTooLow,
+  kFloorListsTooMuch,
   kShortenedTooEarly,
   kFieldSumRestarts,
   kFieldLoserNotRecorded,

@@ -33,10 +33,11 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",         "I2",     "I3",        "I4",       "I5",      "I6",      "I7",       "I8",
-                  "I9",         "I10",    "I11",       "I12",      "I13",     "I14",     "I15",      "I16",
-                  "I17",        "fences", "replicas",  "watch",    "expiry",  "members", "counters", "model",
-                  "conditions", "hybrid", "readiness", "elements", "batches", "outputs", "oracle"};
+  table.checks = {"I1",      "I2",       "I3",     "I4",         "I5",       "I6",        "I7",
+                  "I8",      "I9",       "I10",    "I11",        "I12",      "I13",       "I14",
+                  "I15",     "I16",      "I17",    "fences",     "replicas", "watch",     "expiry",
+                  "members", "counters", "model",  "conditions", "hybrid",   "readiness", "elements",
+                  "batches", "outputs",  "oracle", "stable",     "floors"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -65,7 +66,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"checksum-ignored", {"I12"}},
       {"gap-ignored", {"I14"}},
       {"clock-follows-time", {"I16"}},
-      {"durable-too-early", {"I7"}},
+      {"durable-too-early", {"stable"}},
       {"batch-torn", {"I5", "batches"}},
       {"catch-up-within-to", {"I5"}},
       {"stale-snapshot", {"I5"}},
@@ -79,7 +80,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"no-full-sync", {"I7"}, 1, "deleted_keys_on_an_old_disk.plan"},
       {"no-replace", {"I7"}, 1, "deleted_keys_on_an_old_disk.plan"},
       {"watermark-not-adopted", {"I5"}},
-      {"stable-without-absent", {"I7"}},
+      {"stable-without-absent", {"I7", "stable"}},
       {"no-repair", {"I14"}, 1, "version_lost_without_a_trace.plan"},
       {"store-trusted", {"I5"}},
       {"partial-sync-kept", {"I5"}, 1, "partially_synced_deletion.plan"},
@@ -124,6 +125,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"log-trusted", {"I5"}},
       {"later-passes-skipped", {"I5", "watch"}},
       {"floor-too-low", {"I17"}},
+      {"floor-lists-too-much", {"floors"}},
       {"shortened-too-early", {"watch"}},
       {"field-sum-restarts", {"model"}},
       {"field-loser-not-recorded", {"oracle"}, 1, "two_fields_lose_at_once.plan"},

@@ -40,8 +40,9 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    AcknowledgedWritesSurvive,      // I5
                    ReadValuesWereWritten,          // I6
                    DeletedKeysStayDeleted,         // I7
-                   StableIsDurableEverywhere,      // I7
+                   StableIsDurableEverywhere,      // stable
                    ReadsCoverTheirSession,         // I8
+                   FloorRecordsAreComplete,        // floors
                    RequestsTakeEffectOnce,         // I10
                    ReusedIdsAreRejected,           // I11
                    StoredValuesWereWritten,        // I12

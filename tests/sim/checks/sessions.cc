@@ -1,6 +1,8 @@
 #include "tests/sim/checks/sessions.h"
 
 #include <algorithm>
+#include <optional>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/replication/messages.h"
@@ -69,19 +71,8 @@ void ReadsCoverTheirSession::OnStarted(NodeIndex node) {
   }
 }
 
-void ReadsCoverTheirSession::OnCommitted(NodeIndex node, const kv::Output&) {
+void ReadsCoverTheirSession::OnCommitted(NodeIndex, const kv::Output&) {
   for (const Facts::Stored& stored : facts().stored()) floors_.OnRecord(stored.key, stored.version);
-  if (floors_.size() == 0) return;
-  Compared();
-  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
-  if (floors_.Expand(version_vector).IsCoveredBy(version_vector)) return;
-  // With an old disk, an incarnation can continue past a record that has reached no peer.
-  for (const auto& [key, writes] : facts().changes()) {
-    if (key.starts_with(std::string(kv::kFloorKeyPrefix)) && writes.back()->gone &&
-        version_vector.Covers(writes.back()->timestamp))
-      return;
-  }
-  Violated(absl::StrCat("node ", NodeId(node), " covers a floor record, but not the writes that it lists"));
 }
 
 void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, const Reply& shortened) {
@@ -100,6 +91,22 @@ void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, con
                           " answers with a session that does not cover the session of the request"));
   }
   CheckRead(node, request, reply);
+}
+
+void FloorRecordsAreComplete::OnCommitted(NodeIndex node, const kv::Output&) {
+  for (const Facts::Stored& stored : facts().stored()) {
+    if (std::optional<kv::VersionVector> list = kv::ReadFloorRecord(stored.key, stored.version))
+      lists_.emplace(stored.version.timestamp, *std::move(list));
+  }
+  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
+  for (const auto& [timestamp, list] : lists_) {
+    Compared();
+    if (!version_vector.Covers(timestamp) || list.IsCoveredBy(version_vector)) continue;
+    // With an old disk, an incarnation can continue past a record that has reached no peer.
+    if (const Write* const record = facts().Find(timestamp); record != nullptr && record->gone) continue;
+    Violated(absl::StrCat("node ", NodeId(node), " covers the floor record ", ToString(timestamp),
+                          ", but not the writes that it lists"));
+  }
 }
 
 bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered) const {

@@ -1,7 +1,8 @@
-// I8: sessions. Also checks the number of nodes that store a write.
+// I8: sessions and their floor records. Also checks the number of nodes that store a write.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_SESSIONS_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_SESSIONS_H_
 
+#include <map>
 #include <string>
 
 #include "services/kv/core/store/session_floors.h"
@@ -25,6 +26,17 @@ class ReadsCoverTheirSession : public Check {
   bool Contains(NodeIndex node, const Reply& reply, const Write& write, const Write::Change& change) const;
 
   kv::SessionFloors floors_;  // Of all nodes. The check takes a session with everything that it implies.
+};
+
+// A node that covers a floor record also covers the writes that the record lists, because a session that
+// covers the record omits them.
+class FloorRecordsAreComplete : public Check {
+ public:
+  FloorRecordsAreComplete(const Facts* facts, Findings* findings) : Check("floors", facts, findings) {}
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
+
+ private:
+  std::map<Timestamp, kv::VersionVector> lists_;  // By the timestamp of the record.
 };
 
 // A write is on stable storage on at least as many nodes as its client requested and as the answer reports.

@@ -99,12 +99,12 @@ class NothingDependsOnAFailedCommit : public Check {
   void OnSentAfterFailure(NodeIndex node) override;
 };
 
-// I7: everything up to a node's stable counter is durable at every member. Tombstones up to there may be
+// Everything up to a node's stable counter is durable at every member. Tombstones up to there may be
 // collected. Not checked after the loss of a disk, because a full Sync then replaces this guarantee.
 class StableIsDurableEverywhere : public Check {
  public:
   StableIsDurableEverywhere(const Facts* facts, Findings* findings)
-      : Check("I7", facts, findings), checked_(facts->size()) {}
+      : Check("stable", facts, findings), checked_(facts->size()) {}
   void OnStarted(NodeIndex node) override { checked_[node] = 0; }
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
 
