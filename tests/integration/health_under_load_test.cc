@@ -1,4 +1,4 @@
-// A busy cluster is reported as healthy, and a dead node is reported soon. Needs an otherwise idle machine.
+// A busy cluster is reported as healthy, and a dead node is reported soon.
 #include <atomic>
 #include <iostream>
 #include <string>
@@ -15,12 +15,13 @@
 namespace lamppost::testing {
 namespace {
 
-constexpr int kWritesPerSecond = 2000;
+constexpr double kWritesPerSecondMax = 2000;
 
 // Sends single puts at a fixed rate, in equal shares to the nodes, until it is destroyed.
 class PacedLoad {
  public:
-  explicit PacedLoad(const std::vector<std::string>& addresses) {
+  PacedLoad(const std::vector<std::string>& addresses, double writes_per_second)
+      : interval_(absl::Seconds(1) / writes_per_second) {
     for (int i = 0; i < kWriters; ++i)
       writers_.emplace_back([this, i, address = addresses[i % addresses.size()]] { Write(i, address); });
   }
@@ -32,36 +33,48 @@ class PacedLoad {
   double WritesPerSecond() const { return written_ / absl::ToDoubleSeconds(absl::Now() - began_); }
 
  private:
-  static constexpr int kWriters = 40;  // Each has 20 ms for a write.
+  static constexpr int kWriters = 40;  // Each has at least 20 ms for a write.
 
   // The writes of all writers are numbered, and each is due at the time of its number.
   void Write(int writer, const std::string& address) {
     KvClient client(address);
     for (int number = writer; !stopped_; number += kWriters) {
-      absl::SleepFor(began_ + absl::Seconds(number) / kWritesPerSecond - absl::Now());
+      absl::SleepFor(began_ + number * interval_ - absl::Now());
       if (client.Put(absl::StrCat("load/", number), std::string(100, 'v')).ok()) ++written_;
     }
   }
 
+  const absl::Duration interval_;
   const absl::Time began_ = absl::Now();
   std::atomic<bool> stopped_{false};
   std::atomic<int> written_{0};
   std::vector<std::thread> writers_;
 };
 
+// Returns half of the rate that this machine manages, so that the nodes are busy but not overloaded.
+double SustainableRate(const std::vector<std::string>& addresses) {
+  const PacedLoad load(addresses, 2 * kWritesPerSecondMax);
+  absl::SleepFor(absl::Seconds(3));
+  return load.WritesPerSecond() / 2;
+}
+
 TEST(HealthUnderLoad, IsInSyncUntilANodeIsKilled) {
   Cluster cluster({});
   ASSERT_OK(cluster.StartAll());
   const std::vector<std::string> ids = cluster.ids();
+  const std::vector<std::string> addresses = {cluster.node("A")->address(), cluster.node("B")->address()};
+  for (const std::string& id : ids) ASSERT_OK(WaitInSync(*cluster.node(id)));
+  const double planned_rate = SustainableRate(addresses);
+  ASSERT_GT(planned_rate, 0);
   for (const std::string& id : ids) ASSERT_OK(WaitInSync(*cluster.node(id)));
 
-  const PacedLoad load({cluster.node("A")->address(), cluster.node("B")->address()});
+  const PacedLoad load(addresses, planned_rate);
   for (size_t sample = 0; sample < 100; ++sample) {
     absl::SleepFor(absl::Milliseconds(200));
     EXPECT_EQ(ShownHealth(*cluster.node(ids[sample % ids.size()])), "in sync") << "sample " << sample;
   }
   const double rate = load.WritesPerSecond();
-  EXPECT_GT(rate, 0.98 * kWritesPerSecond) << "the machine is too slow or too busy for this test";
+  EXPECT_GT(rate, planned_rate / 2) << "the nodes were not busy";
 
   const absl::Time killed = absl::Now();
   ASSERT_OK(KillAndWaitForReports(&cluster));

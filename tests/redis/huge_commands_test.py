@@ -17,6 +17,11 @@ CLIENTS = 50
 
 
 class PatientTest(PairTest):
+    """Neither the nodes nor the clients limit the time of a command, which depends on the machine."""
+
+    def start_nodes(self, *options):
+        super().start_nodes(*options, TIME, f"{10 * TIMEOUT_S}s")
+
     def connect(self, server, tls=None):
         client = super().connect(server, tls)
         client.socket.settimeout(10 * TIMEOUT_S)
@@ -98,18 +103,18 @@ class HostileScriptsTest(PairTest):
         requests = [("EVAL", script, 0) for script in (ENDLESS, *MEMORY_BOMBS)]
         requests += [("EVAL_RO", script, 0) for script in (ENDLESS, MEMORY_BOMBS[1])]
         waiting = {client.socket: client for client in map(self.connect, self.nodes * (CLIENTS // 2))}
-        longest_s, deadline_s = 0, time.monotonic() + 10 * TIMEOUT_S
+        longest_s, first_s = 0, time.monotonic()
         with logs_after_failure(*self.nodes), same_roles(*self.nodes):
             for client, request in zip(waiting.values(), itertools.cycle(requests)):
                 client.send(encode(*request))
             while waiting:
                 began_s = time.monotonic()
-                self.assertLess(began_s, deadline_s, "the scripts do not end")
+                self.assertLess(began_s, first_s + 10 * TIMEOUT_S, "the scripts do not end")
                 self.assert_reads_go_on(readers)
                 longest_s = max(longest_s, time.monotonic() - began_s)
                 for answered in select.select(waiting, [], [], 0.1)[0]:
                     self.assert_error(waiting.pop(answered).read(), f"ERR .*({MEMORY}|{TIME})")
         print(f"the slowest round of reads takes {longest_s:.2f} s")
-        self.assertLess(longest_s, 10)  # Far less than all scripts take together.
+        self.assertLess(longest_s, (time.monotonic() - first_s) / 4, "the reads have waited for the scripts")
         self.assertEqual(self.client.call("KEYS", "*"), [b"other"])
         self.assert_memory_stayed_below(GIB)

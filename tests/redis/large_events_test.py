@@ -108,8 +108,9 @@ class LongTest(ServerTest):
             cable.limit(FAST)
             wait_until_in_sync(b)
             a.start()
-            # The undo is a single step, which takes twice as long as the command.
-            wait_for("the undo", lambda: int(a.redis_status().get("undoneKeys", 0)), timeout_s=10 * TIMEOUT_S)
+            wait_for("the undo to begin", lambda: int(a.redis_status().get("undoneKeys", 0)))
+            # The undo takes longer than the command.
+            wait_for("the undo to end", lambda: a.json("status")["state"] != "NODE_STATE_FILLING", 10 * TIMEOUT_S)
             wait_until_in_sync(a, b)
             wait_until_converged([a, b])
             self.assertEqual(int(a.redis_status()["undoneKeys"]), 150_000)
