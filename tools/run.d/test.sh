@@ -10,7 +10,7 @@
 #      of the Redis port, whose histories Porcupine checks
 #   4. the examples for C++ and Python of docs/clients.md; ./run demo
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
-#      ThreadSanitizer
+#      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
 # --all also adds, for releases and large changes (about six hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow, which docs/testing.md lists; the other examples of docs/clients.md; ./run shop;
 #      ./run soak with 1,000 further seeds, and with 10,000 of the fail-over without a witness and with one
@@ -39,7 +39,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/fuzz_targets.sh"
 
 programs=(//clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc)
 scope=${1:-}
-packages=(lint extended)
+packages=(lint extended fuzz)
 case $scope in
   '')
     tests="the short tests: about 5 minutes on 2 cores, and 5 more if the programs are not built yet"
@@ -51,11 +51,19 @@ case $scope in
   --all)
     tests="lint, all tests and demo: about six hours on 2 cores"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
-    packages+=(playground package image release fuzz)
+    packages+=(playground package image release)
     shift
     ;;
 esac
 no_options "$0" "$@"
+
+# Also builds the fuzzer and the long tests, which are manual targets.
+build_with_clang() {
+  local targets
+  mapfile -t targets < <(run_bazel query "kind('^cc_(binary|test) ', set($(all_targets)))")
+  [ ${#targets[@]} -gt 0 ] || die "Bazel cannot list the programs and tests"
+  run_bazel_with_clang build --config=clang --keep_going "${targets[@]}"
+}
 
 # Reports each fuzz target as a step, or a single failed step if the build fails.
 fuzz_briefly() {
@@ -170,5 +178,7 @@ if [ -n "$scope" ]; then
     by_name --config=asan_redis --test_timeout=900
   run_bazel_tests "threads with ThreadSanitizer" run_bazel //tests/threads:threads_test slow --config=tsan
 fi
+# --all has already built everything with clang, for its sanitizers.
+if [ "$scope" = --extended ] && [ "$LAMPPOST_LIBRARIES" = debian ]; then step "build with clang" build_with_clang; fi
 say "total: $((SECONDS - start)) s"
 print_summary

@@ -84,9 +84,9 @@ all_targets() {
     paste -sd ' '
 }
 
-# run_bazel_with_clang COMMAND ARG…: for --config=fuzz, which needs Debian's libraries. Runs without a server.
+# run_bazel_with_clang COMMAND ARG…: for --config=clang and fuzz, which need Debian's libraries. Uses no server.
 run_bazel_with_clang() {
-  [ "$LAMPPOST_LIBRARIES" = debian ] || die "fuzzing needs clang and the libraries of Debian or Ubuntu"
+  [ "$LAMPPOST_LIBRARIES" = debian ] || die "the build with clang needs the libraries of Debian or Ubuntu"
   local _bazel_startup=("${_bazel_startup[@]}" --batch "--output_base=$(_output_base clang)")
   local _bazel_options=("${_bazel_options[@]}" --symlink_prefix=.cache/bazel-clang/
     "--action_env=LAMPPOST_CLANG=$(clang --version | head -n 1)")
