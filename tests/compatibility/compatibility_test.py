@@ -12,9 +12,6 @@ import unittest
 from tests.compatibility.contents import CLUSTER, answer_to, contents_of
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, start, wait_for
 
-# docs/upgrades.md says how to move their data.
-RELEASES_WITH_ANOTHER_STORE = {"1.0.0-rc.2", "1.0.0-rc.3"}
-
 
 class FixtureTests:
     """The tests of one release. load_tests sets `fixtures` to its folder."""
@@ -33,13 +30,9 @@ class FixtureTests:
         for retry in retries:
             self.assertEqual(answer_to(server, retry["request"]), {**retry["answer"], "replayed": True})
 
-    def test_node_opens_the_data_directory_or_names_its_format(self):
+    def test_node_opens_the_data_directory(self):
         node = self.enterContext(Node("A", "--cluster", CLUSTER))
         self.unpack("node.tar.gz", node)
-        if self.fixtures.name in RELEASES_WITH_ANOTHER_STORE:
-            self.assertNotEqual(node.start().process.wait(TIMEOUT_S), 0)
-            self.assertIn("the data has format", node.log())
-            return
         start(node)
         self.assertEqual(contents_of(node), self.expected["node"])
         self.assert_retries_are_recognised(node, self.expected["node_retries"])

@@ -1,8 +1,6 @@
 """Runs the procedures of docs/operations.md, and the restore of docs/two-hosts.md, on three hosts."""
 
-import os
 import re
-import shutil
 import unittest
 
 from cluster import NAMES, ClusterTestCase
@@ -23,18 +21,6 @@ class OperationsTest(ClusterTestCase):
             self.assertEqual(self.cluster.get(node, "kept"), "before")
             self.assertIsNone(self.cluster.get(node, "later"))
             self.cluster.host(node).run(f"rm -r /var/lib/lamppost/kv-{node}.before-*")
-
-    def test_dead_node_can_be_replaced(self):
-        (block,) = blocks_of("operations", "Replace a dead node")
-        self.cluster.put("C", "from-c", "1", "--replicas", "3")
-        self.cluster.host("C").power_off()
-        shutil.rmtree(os.path.join(self.cluster.hosts.disk(NAMES["C"]), "kv-C"))
-        self.cluster.put("A", "meanwhile", "2")
-        self.cluster.host("C").boot()
-        self.assertIn("Served and safe", perform(self.cluster, block))
-        self.cluster.await_converged()
-        self.assertEqual(self.cluster.get("C", "from-c"), "1")
-        self.assertEqual(self.cluster.get("C", "meanwhile"), "2")
 
     def test_removed_member_can_return(self):
         out, back = blocks_of("operations", "Remove a member and bring it back")

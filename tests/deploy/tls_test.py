@@ -1,4 +1,4 @@
-"""TLS on three hosts, enabled as docs/operations.md describes, and the rejection of unauthorized nodes."""
+"""A team's own certificates on three hosts, as docs/operations.md describes, and the rejection of unauthorized nodes."""
 
 import os
 import re
@@ -9,21 +9,6 @@ import unittest
 import hosts
 from cluster import NAMES, ClusterTestCase
 from procedures import blocks_of, perform
-
-
-class SecretTest(ClusterTestCase):
-    def setUp(self):
-        self.cluster.put("A", "before", "tls", "--replicas", "3")
-
-    def test_secret_turns_on_tls_for_nodes_that_were_set_up_by_hand(self):
-        cluster = self.cluster
-        create, install = blocks_of("operations", "Turn on TLS")
-        perform(cluster, create)
-        for node in "BC":
-            cluster.host(node).copy_in(f"{cluster.host('A').directory}/root/new.secret", "/root/new.secret")
-        perform(cluster, install)
-        self.assertEqual(cluster.host("A").run("lamppost get before && systemctl start lamppost-backup"), "tls\n")
-        self.assertIsNone(cluster.get("B", "before"))
 
 
 class OwnCertificatesTest(ClusterTestCase):

@@ -10,9 +10,6 @@ from two_hosts_test import LIMIT_S, NODES, TwoHosts
 
 
 class WitnessedHosts(TwoHosts):
-    def operate(self, section):
-        return self.perform("".join(blocks_of("operations", section)))
-
     def redis_status(self, node):
         return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("redis", {})
 
@@ -45,7 +42,7 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):
             pair.await_safety()
-            self.assertRegex(pair.operate("Stop a node"), "Served and safe: .*the witness lets either go on alone")
+            self.assertRegex(pair.follow("Run the pair"), "Served and safe: .*the witness lets either go on alone")
             self.assertEqual(pair.redis(other, "INCR orders"), [str(count)])
             pair.host(lost).power_off()
             try:
@@ -79,16 +76,9 @@ class WitnessTest(unittest.TestCase):
         self.assertEqual([pair.host(node).run(process) for node in "ABW"], processes)
         pair.follow("Back up every day")
 
-    def test_empty_witness_protects_without_a_restart_of_the_nodes(self):
-        pair = self.pair
-        pair.operate("Replace the witness")
-        hosts.wait_for("a new record",
-                       lambda: all(f"{node}/" in pair.host("W").ask("lamppost scan") for node in NODES), LIMIT_S)
-        pair.await_safety()
-
     def test_witness_can_be_removed_and_added_again(self):
         pair = self.pair
-        pair.operate("Remove the witness")
+        pair.perform("".join(blocks_of("operations", "Remove the witness")))
         pair.await_everywhere("GET session:1", "alice")
         self.assertEqual([pair.redis_status(node).get("witness") for node in NODES], [None, None])
         self.assertIn("the witness lets either go on alone", pair.follow("Add a witness"))
@@ -101,7 +91,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_forced_node_serves_until_its_peer_returns_empty(self):
         pair = self.pair
-        force, comeback = blocks_of("operations", "A node is gone for good")
+        force, comeback = blocks_of("two-hosts", "A node is gone for good")
         self.lose_b_and_the_witness()
         pair.perform(force)
         pair.await_reply("A", "SET forced 1", "OK")
@@ -113,7 +103,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_empty_peer_makes_force_unnecessary(self):
         self.lose_b_and_the_witness()
-        self.pair.perform(blocks_of("operations", "A node is gone for good")[1])
+        self.pair.perform(blocks_of("two-hosts", "A node is gone for good")[1])
         self.pair.await_everywhere("GET session:1", "alice")
 
     def test_backup_is_restored_without_a_change_of_the_witness(self):

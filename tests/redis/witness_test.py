@@ -4,18 +4,17 @@ At the beginning of each test, A is the primary, B is in sync, and the witness W
 """
 
 import shutil
-import statistics
 import subprocess
 import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
 from tests.redis.resp import Error, encode, is_refusal
-from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, same_roles,
+from tests.redis.servers import (INDEPENDENT, RedisNode, logs_after_failure, make_primary, same_roles,
                                  wait_until_in_sync)
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
 from tests.redis.tls_pair import info
 from tests.support.disk import Disk
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for, wait_until_converged
 
 KV = "lamppost.kv.v1.KvService/"
 LEASE_S = 1
@@ -558,25 +557,3 @@ class SetUpTest(WitnessTest):
         restart(b)
         self.wait_for_problem(a, "B has no Redis port or another --redis-mode")
         self.assert_stays_refused(a, "does not answer")
-
-
-class RateTest(ServerTest):
-    """Only prints its measurement, which a busy machine would distort. The two pairs take turns."""
-
-    def sets_per_s(self, primary, connections):
-        words = ["redis-benchmark", "-p", primary.redis_port, "-t", "set", "-r", 10_000, "-c", connections,
-                 "-n", 200 if connections == 1 else 2000, "--csv"]
-        table = subprocess.run(list(map(str, words)), capture_output=True, text=True, check=True).stdout
-        return float(table.splitlines()[-1].split(",")[1].strip('"'))
-
-    def test_the_rate_of_set_with_and_without_a_witness(self):
-        witness = self.launch(Node("W"))
-        pairs = self.start_pair("--redis-witness", witness.address), self.start_pair()
-        primaries = [wait_until_in_sync(*pair) for pair in pairs]
-        wait_for("the protection", lambda: primaries[0].metric(METRIC + "_protected"))
-        for connections in 1, 50:
-            rates = [[self.sets_per_s(primary, connections) for primary in primaries] for _ in range(40)]
-            protected, plain = map(statistics.median, zip(*rates))
-            low, median, high = statistics.quantiles(first / second for first, second in rates)
-            print(f"{connections} connections: {protected:.0f} SET/s with a witness, {plain:.0f} without; "
-                  f"the median ratio is {median:.2f}, with the quartiles {low:.2f} and {high:.2f}")

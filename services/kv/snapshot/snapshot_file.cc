@@ -20,9 +20,7 @@ namespace lamppost::kv {
 namespace {
 
 // The store's format that has last changed the records or the state. A snapshot has no index.
-constexpr uint32_t kRecordFormat = 11;
-// Its state only lacks the flags that came later.
-constexpr uint32_t kOlderRecordFormat = 9;
+constexpr uint32_t kRecordFormat = 12;
 static_assert(kFormatVersion == 12, "a new format of the store may need a new kRecordFormat");
 
 }  // namespace
@@ -53,7 +51,7 @@ std::string EncodeSnapshotHeader(const SnapshotHeader& header) {
 absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   Decoder decoder(bytes);
   const uint64_t format = decoder.Varint();
-  if (decoder.ok() && format != kRecordFormat && format != kOlderRecordFormat) {
+  if (decoder.ok() && format != kRecordFormat) {
     return UnknownSnapshot(
         absl::StrCat("the snapshot's records have format ", format, ", this software reads ", kRecordFormat));
   }

@@ -33,16 +33,14 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.epoch.number = decoder.Varint();
   for (uint64_t i = decoder.Count(); i > 0; --i) record.epoch.in_sync.push_back(decoder.GetOrigin());
   if (!record.epoch.in_sync.empty()) record.epoch.primary = decoder.GetOrigin();
-  if (!decoder.Done()) record.claims = decoder.Varint();
-  if (!decoder.Done()) {
-    record.witness_url = std::string(decoder.StringView());
-    record.store = decoder.Varint();
-    record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
-    record.is_forced = decoder.Varint() != 0;
-    record.primary_timeout_ms = decoder.Varint();
-  }
-  record.writer = decoder.Done() ? record.epoch.primary : decoder.GetOrigin();
-  if (!decoder.Done()) record.accepted_parts = GetVersionVector(&decoder);
+  record.claims = decoder.Varint();
+  record.witness_url = std::string(decoder.StringView());
+  record.store = decoder.Varint();
+  record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
+  record.is_forced = decoder.Varint() != 0;
+  record.primary_timeout_ms = decoder.Varint();
+  record.writer = decoder.GetOrigin();
+  record.accepted_parts = GetVersionVector(&decoder);
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

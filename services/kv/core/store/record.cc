@@ -14,7 +14,7 @@ namespace {
 
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
-constexpr uint8_t kHasSizes = 0x02;  // Otherwise they are 0, as in the snapshots of older releases.
+constexpr uint8_t kHasSizes = 0x02;  // Otherwise they are 0.
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
