@@ -37,7 +37,7 @@ int main(int argc, char** argv) {
   if (colour && err_is_terminal) io.err_colour = Colour::kOn;
   if (err_is_terminal) io.progress = ProgressBar::kOn;
   if (isatty(STDIN_FILENO) == 1) io.in_kind = InputKind::kTerminal;
-  const int exit_code = Run(argc, argv, io, ReadHostDefaults(kClientSettingsPath));
+  const int exit_code = Run(argc, argv, io, kClientSettingsPath);
   if (std::cout.good() || IsStdoutClosed()) return exit_code;
   std::cerr << "lamppost: cannot write to standard output\n";
   return exit_code == kExitDone ? kExitFailed : exit_code;

@@ -62,6 +62,11 @@ class ProtectedPairTest(SetupTestCase):
         self.assertIn('"text": "10"', self.pair.follow("Use the command line"))
         self.assertEqual(self.at("B", "lamppost get x; lamppost --node https://10.0.0.1:8000 get x"), "10\n10\n")
 
+    def test_health_waits_for_the_first_start_since_the_boot(self):
+        self.at("B", "systemctl stop lamppost-kv@B && rm -r /run/lamppost/kv-B")
+        start = "sleep 2 && systemctl start --no-block lamppost-kv@B"
+        self.assertRegex(self.at("B", f"({start}) & lamppost health --wait 100s"), PROTECTED)
+
     def test_other_users_are_told_to_use_sudo(self):
         for words in "health", "status", "get x":
             self.assertIn("with sudo", self.at("A", f"! runuser -u nobody -- lamppost {words}"))

@@ -107,6 +107,19 @@ class TwoHostsTest(unittest.TestCase):
             self.assertIn("WRONGPASS", self.pair.redis(node, "AUTH guess")[0])
             self.assertEqual(self.pair.host(node).ask("grep -rlF '100% $ecret' /etc/lamppost"), "")
 
+    def test_operators_commands_need_the_role_admin(self):
+        pair = self.pair
+        for host in map(pair.host, NODES):
+            host.run("cp /etc/lamppost/access /root/access")
+            self.addCleanup(host.run, "cat /root/access >/etc/lamppost/access")
+        self.assertIn("NOPERM", pair.redis("B", "SLOWLOG RESET")[0])
+        pair.follow("Allow the operator's commands")
+        pair.await_everywhere("SLOWLOG RESET", "OK")
+
+    def test_changed_option_applies(self):
+        self.pair.follow("Change an option")
+        self.assertEqual(self.pair.redis("A", "CONFIG GET maxmemory-policy"), ["maxmemory-policy", "volatile-lru"])
+
     def test_backups_of_redis_fail_as_the_page_warns(self):
         self.assertRegex(self.pair.redis("A", "BGSAVE")[0], "^ERR")
         with self.assertRaisesRegex(AssertionError, "ERR"):
@@ -178,6 +191,8 @@ class TwoHostsTest(unittest.TestCase):
         self.assertEqual(pair.redis("B", "SET moved back", "HDEL cart:1 apples"), ["OK", "1"])
         pair.follow("Return to Redis")
         self.assertEqual(pair.redis("A", "GET moved", "EXISTS cart:1"), ["back", "0"])
+        self.assertIn("rdb_changes_since_last_save:0", map(str.strip, pair.redis("A", "INFO persistence")))
+        self.assertEqual(host.ask("systemctl list-units --no-legend 'run-*.timer'"), "")
         self.assertEqual(host.ask("systemctl is-active lamppost-kv@A redis-server").split(), ["inactive", "active"])
 
         host.run("systemctl disable --now redis-server")

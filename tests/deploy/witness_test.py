@@ -10,6 +10,9 @@ from two_hosts_test import LIMIT_S, NODES, TwoHosts
 
 
 class WitnessedHosts(TwoHosts):
+    def operate(self, section):
+        return self.perform("".join(blocks_of("operations", section)))
+
     def redis_status(self, node):
         return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("redis", {})
 
@@ -76,9 +79,16 @@ class WitnessTest(unittest.TestCase):
         self.assertEqual([pair.host(node).run(process) for node in "ABW"], processes)
         pair.follow("Back up every day")
 
+    def test_empty_witness_protects_without_a_restart_of_the_nodes(self):
+        pair = self.pair
+        pair.operate("Empty the witness")
+        hosts.wait_for("a new record",
+                       lambda: all(f"{node}/" in pair.host("W").ask("lamppost scan") for node in NODES), LIMIT_S)
+        pair.await_safety()
+
     def test_witness_can_be_removed_and_added_again(self):
         pair = self.pair
-        pair.perform("".join(blocks_of("operations", "Remove the witness")))
+        pair.operate("Remove the witness")
         pair.await_everywhere("GET session:1", "alice")
         self.assertEqual([pair.redis_status(node).get("witness") for node in NODES], [None, None])
         self.assertIn("the witness lets either go on alone", pair.follow("Add a witness"))

@@ -65,7 +65,7 @@ TEST(HealthUnderLoad, IsInSyncUntilANodeIsKilled) {
   const std::vector<std::string> addresses = {cluster.node("A")->address(), cluster.node("B")->address()};
   for (const std::string& id : ids) ASSERT_OK(WaitInSync(*cluster.node(id)));
   const double planned_rate = SustainableRate(addresses);
-  ASSERT_GT(planned_rate, 0);
+  ASSERT_GT(planned_rate, 50) << "even the slowest machines manage many times as much";
   for (const std::string& id : ids) ASSERT_OK(WaitInSync(*cluster.node(id)));
 
   const PacedLoad load(addresses, planned_rate);

@@ -17,8 +17,12 @@ HostDefaults ReadHostDefaults(const std::string& path) {
   const auto if_readable = [](const std::string& file) {
     return access(file.c_str(), R_OK) == 0 ? file : "";
   };
-  return {ParseAddresses(settings["LAMPPOST_NODE"]).value_or(std::vector<Address>()),
-          if_readable(settings["LAMPPOST_TLS_CA"]), if_readable(settings["LAMPPOST_TOKEN_FILE"])};
+  HostDefaults defaults = {ParseAddresses(settings["LAMPPOST_NODE"]).value_or(std::vector<Address>()),
+                           if_readable(settings["LAMPPOST_TLS_CA"]),
+                           if_readable(settings["LAMPPOST_TOKEN_FILE"])};
+  defaults.awaits_node = defaults.authorities != settings["LAMPPOST_TLS_CA"] ||
+                         defaults.token_file != settings["LAMPPOST_TOKEN_FILE"];
+  return defaults;
 }
 
 void ApplyHostDefaults(const HostDefaults& defaults, NodeChoice choice, std::vector<Address>* nodes,

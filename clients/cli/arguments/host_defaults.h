@@ -15,7 +15,8 @@ struct HostDefaults {
   std::vector<Address> nodes;
   std::string authorities;  // A path.
   std::string token_file;
-  bool needs_root = false;  // The host has defaults, but this user may not read them.
+  bool needs_root = false;   // The host has defaults, but this user may not read them.
+  bool awaits_node = false;  // The node has not created its authority and token since the boot.
 };
 
 // Reads the settings LAMPPOST_NODE, LAMPPOST_TLS_CA and LAMPPOST_TOKEN_FILE. Leaves out all that the user

@@ -388,8 +388,8 @@ class Planner {
     plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
     if (installed_) return;
     // A node refuses a backup until it has met its peers, and LamppostBackupMissing fires after an hour.
-    plan->commands.push_back(
-        {"systemd-run", "--quiet", "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
+    plan->commands.push_back({"systemd-run", "--quiet", "--timer-property=PartOf=lamppost-backup.timer",
+                              "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
   }
 
   const SetupRequest& request_;

@@ -178,7 +178,9 @@ int Supervisor::Run() {
       const int code = Fail("cannot start", started);
       if (!absl::IsDataLoss(started)) return code;
       if (Peers().empty()) {
-        Log(LogLevel::kError, "keeps its damaged store and exits; you can save the readable data",
+        Log(LogLevel::kError,
+            "keeps its damaged store and exits. If it is a witness, it must not use older data: move its "
+            "data directory away, and start it empty. Otherwise you can save the readable data",
             {{"run", RescueAllCommand()}});
         return code;
       }
