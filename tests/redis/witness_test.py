@@ -14,7 +14,7 @@ from tests.redis.servers import (INDEPENDENT, RedisNode, logs_after_failure, mak
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
 from tests.redis.tls_pair import info
 from tests.support.disk import Disk
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait_until_converged
 
 KV = "lamppost.kv.v1.KvService/"
 LEASE_S = 1
