@@ -147,13 +147,25 @@ void Compactor::NoteCommit(uint64_t bytes) {
                           std::min(absl::Microseconds(bytes), absl::Milliseconds(500)));
 }
 
-// A running compaction has already taken an unknown part of its room, so the previous result stays if it can.
-uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+// RocksDB deletes the replaced files a moment after a compaction has ended. Until then, they take as much
+// room as the whole store of a cache, whose disk would seem full.
+bool Compactor::IsReplacingFiles() {
   using Properties = rocksdb::DB::Properties;
-  const uint64_t least_bytes = free_bytes - std::min(free_bytes, RoomFor(db_, rocksdb::kReadAllTier));
-  const bool is_busy =
+  constexpr std::chrono::milliseconds kDeletionTime(500);
+  const bool is_running =
       PropertyOf(db_, Properties::kNumRunningCompactions) + PropertyOf(db_, Properties::kNumRunningFlushes) >
       0;
+  if (timing_ == Timing::kLate) return is_running;
+  const auto now = std::chrono::steady_clock::now();
+  const uint64_t version = PropertyOf(db_, Properties::kCurrentSuperVersionNumber);
+  if (std::exchange(version_, version) != version || is_running) deletions_end_ = now + kDeletionTime;
+  return now < deletions_end_;
+}
+
+// A running compaction has already taken an unknown part of its room, so the previous result stays if it can.
+uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+  const uint64_t least_bytes = free_bytes - std::min(free_bytes, RoomFor(db_, rocksdb::kReadAllTier));
+  const bool is_busy = IsReplacingFiles();
   spare_bytes_ = is_busy ? std::clamp(spare_bytes_, least_bytes, free_bytes) : least_bytes;
   const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
   is_losing_room_ = std::exchange(free_bytes_, free_bytes) > free_bytes + kCommitRoomBytes && !is_busy;

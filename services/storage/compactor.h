@@ -76,6 +76,7 @@ class Compactor {
   void Run();
   void CompactAll();
   void Reclaim();
+  bool IsReplacingFiles();
   void MeasureCapacity(uint64_t free_bytes, uint64_t reserve_bytes);
   void ConsiderEarlyCompaction(uint64_t room_bytes);
   // Returns false once the compactor is being destroyed. Ends early if a full disk is worth compacting.
@@ -96,6 +97,8 @@ class Compactor {
   std::atomic<uint64_t> postponed_bytes_{0};  // Further garbage, which came together with new keys.
   uint64_t free_bytes_ = 0;                   // At the latest CheckSpace. Committing thread only.
   uint64_t spare_bytes_ = 0;                  // The same.
+  uint64_t version_ = 0;                      // Of the store's files, at the same time.
+  std::chrono::steady_clock::time_point deletions_end_;  // Of the files that this version has replaced.
   std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.
