@@ -441,7 +441,8 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   // another process with this node's id, or none. A member with a new disk would not say so.
   const bool denies = answer.refusal == Refusal::kDuplicateNodeId || answer.refusal == Refusal::kRemoved ||
                       answer.refusal == Refusal::kNotAMember;
-  if (denies && own_.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value)
+  const bool has_other_id = !peer->node_id().empty() && peer->node_id() != node_id;  // Is refused below.
+  if (denies && !has_other_id && own_.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value)
     return refuse(ToString(answer.refusal));
   if (node_id == options_.node_id) {
     if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
@@ -460,7 +461,7 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (IsRefused(node_id, answer.birth))
     return refuse(absl::StrCat("the peer was removed. To bring it back, ", kHowToReturn));
   // A name can lead to another member for a while. That must not retire either of the two.
-  if (!peer->node_id().empty() && peer->node_id() != node_id) {
+  if (has_other_id) {
     return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,
                                " answers there now"));
   }
