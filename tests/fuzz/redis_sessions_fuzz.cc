@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -68,16 +69,22 @@ std::shared_ptr<const security::Policy> PolicyWithRole(absl::string_view role) {
   return std::make_shared<security::Policy>(std::nullopt, security::AccessList::Parse(users).value());
 }
 
-// Returns nothing if the number of replies does not follow from the requests alone.
-std::optional<size_t> CountRedisReplies(absl::string_view sent) {
+bool MayBlock(absl::string_view command) {
+  return absl::c_any_of(std::array{"bl", "br", "bz", "xread", "wait"},
+                        [&](const char* prefix) { return absl::StartsWithIgnoreCase(command, prefix); });
+}
+
+// A client that ends its input while it is blocked gets no further reply. After a protocol error or a
+// subscription, the number of replies does not follow from the requests.
+bool IsRightNumberOfReplies(absl::string_view sent, size_t replies) {
   redis::RequestParser parser;
   for (size_t count = 0;; ++count) {
     const absl::StatusOr<std::optional<redis::Request>> request = parser.Parse(&sent, {});
-    if (!request.ok()) return std::nullopt;
-    if (!*request) return count;
+    if (!request.ok()) return true;
+    if (!*request) return replies == count;
     const std::string& name = (*request)->front();
-    if (absl::EqualsIgnoreCase(name, "quit")) return count + 1;
-    if (absl::EndsWithIgnoreCase(name, "subscribe")) return std::nullopt;
+    if (absl::EqualsIgnoreCase(name, "quit")) return replies == count + 1;
+    if (absl::EndsWithIgnoreCase(name, "subscribe") || (MayBlock(name) && replies == count)) return true;
   }
 }
 
@@ -139,8 +146,8 @@ class RedisSessions {
     RunUntil([&] { return statistics.connections == 0; });
     for (std::optional<Client>& client : clients_) {
       if (client && statistics.closed == 0 && !has_drained_) {
-        const std::optional<size_t> count = CountRedisReplies(client->sent);
-        FUZZ_CHECK(!count || *count == client->connection.replies().size(), "a request has no reply, or two");
+        FUZZ_CHECK(IsRightNumberOfReplies(client->sent, client->connection.replies().size()),
+                   "a request has no reply, or two");
       }
       client.reset();
     }

@@ -1,6 +1,7 @@
 #include "services/kv/redis/testing/test_node.h"
 
 #include <deque>
+#include <thread>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -19,10 +20,11 @@ DriverOptions DriverOptionsOf(const TestNode::Settings& settings, Hub* hub) {
   DriverOptions options = settings.driver;
   options.has_redis_port = true;
   options.on_key_changes = std::bind_front(&Hub::OnKeyChanges, hub);
-  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers,
-                                                         absl::Span<const KeyChange> changes) {
+  options.on_group = [hub, after = settings.after_group, starter = std::this_thread::get_id()](
+                         const PeerCounts& peers, absl::Span<const KeyChange> changes) {
     hub->OnGroup(peers, changes);
-    if (after) after();
+    // The first group runs within the constructor.
+    if (after && std::this_thread::get_id() != starter) after();
   };
   return options;
 }
