@@ -15,6 +15,7 @@ namespace {
 
 struct Caught {
   std::map<std::string, std::string> failed;  // Maps each failed check to the first seed or plan.
+  std::set<uint64_t> first_failed_seeds;      // Those in `failed`.
   uint64_t seeds = 0;
 
   void Add(const std::vector<std::string>& checks, const std::string& run) {
@@ -31,9 +32,9 @@ struct Caught {
   }
 };
 
-// Runs the plan, and then seeds until all expected checks have failed. If none is expected, runs all seeds.
+// Runs the plan, and then seeds until all expected checks have failed.
 absl::StatusOr<Caught> PlayUnder(Mutation mutation, const MutationTable& table,
-                                 const Expectation& expectation, uint64_t seeds_max, size_t threads) {
+                                 const Expectation& expectation, size_t threads) {
   mutation::SetActive(mutation);
   Caught caught;
   if (expectation.plan != nullptr) {
@@ -44,12 +45,13 @@ absl::StatusOr<Caught> PlayUnder(Mutation mutation, const MutationTable& table,
   }
   Seeds seeds;
   seeds.first_seed = expectation.first_seed;
-  seeds.seeds = seeds_max;
+  seeds.seeds = table.seeds_max;
   seeds.threads = threads;
   RunSeeds(seeds, table.play, [&](uint64_t seed, const std::vector<std::string>& failed) {
     ++caught.seeds;
+    if (!caught.Has(failed)) caught.first_failed_seeds.insert(seed);
     caught.Add(failed, absl::StrCat("seed ", seed));
-    return expectation.checks.empty() || !caught.Has(expectation.checks);
+    return !caught.Has(expectation.checks);
   });
   return caught;
 }
@@ -76,23 +78,21 @@ bool CatchMutations(const MutationTable& table, const std::string& name, size_t 
   }
   if (selected.empty()) *out << "mutation_table.cc does not contain the mutation " << name << "\n";
   bool good = !selected.empty();
-  uint64_t slowest = 0;
-  std::set<uint64_t> first_seeds;
+  std::set<uint64_t> failed_seeds;
   for (const Expectation& expectation : selected) {
     const std::optional<Mutation> mutation = mutation::Find(expectation.mutation);
     if (!mutation) {
       *out << "unknown mutation " << expectation.mutation << ": only sim_mutated contains mutations\n";
       return false;
     }
-    const absl::StatusOr<Caught> caught = PlayUnder(*mutation, table, expectation, table.seeds_max, threads);
+    const absl::StatusOr<Caught> caught = PlayUnder(*mutation, table, expectation, threads);
     if (!caught.ok()) {
       *out << expectation.mutation << ": " << caught.status().message() << "\n";
       return false;
     }
     const bool all = caught->Has(expectation.checks);
     good &= all;
-    if (all) slowest = std::max(slowest, caught->seeds);
-    first_seeds.insert(expectation.first_seed);
+    failed_seeds.insert(caught->first_failed_seeds.begin(), caught->first_failed_seeds.end());
     *out << absl::StrFormat("%-8s %-25s expected %-14s after %4d seeds: %s\n", all ? "found" : "MISSED",
                             expectation.mutation, absl::StrJoin(expectation.checks, "+"), caught->seeds,
                             caught->ToText())
@@ -101,16 +101,14 @@ bool CatchMutations(const MutationTable& table, const std::string& name, size_t 
   if (!name.empty()) return good;
   const std::set<std::string> missing = MissingIn(table);
   for (const std::string& each : missing) *out << "mutation_table.cc does not contain " << each << "\n";
-  for (const uint64_t first_seed : first_seeds) {
-    Expectation nothing;
-    nothing.first_seed = first_seed;
-    const absl::StatusOr<Caught> caught = PlayUnder(Mutation::kNone, table, nothing, slowest, threads);
-    const bool passed = caught->failed.empty();
-    good &= passed;
-    *out << absl::StrFormat("%-8s %-25s %d seeds from %d: %s\n", passed ? "passed" : "FAILED",
-                            "(no mutation)", caught->seeds, first_seed, caught->ToText());
-  }
-  return good && missing.empty();
+  // A seed that also fails without its bug would prove nothing.
+  mutation::SetActive(Mutation::kNone);
+  Caught without_bug;
+  for (const uint64_t seed : failed_seeds) without_bug.Add(table.play(seed), absl::StrCat("seed ", seed));
+  const bool passed = without_bug.failed.empty();
+  *out << absl::StrFormat("%-8s %-25s the same %d seeds: %s\n", passed ? "passed" : "FAILED", "(no mutation)",
+                          failed_seeds.size(), without_bug.ToText());
+  return good && passed && missing.empty();
 }
 
 }  // namespace lamppost::sim

@@ -37,8 +37,7 @@ struct MutationTable {
 // have failed: the bug's plan first, then seeds from `first_seed`. Prints one line per bug.
 //
 // Returns true if every bug was detected in time. If `name` is empty, three more conditions apply: all bugs
-// are in the table, every check detects one, and from each `first_seed`, as many seeds as the slowest bug
-// needed pass without a bug.
+// are in the table, every check detects one, and the seeds that have revealed the bugs pass without them.
 //
 // Requires a build with mutations.
 bool CatchMutations(const MutationTable& table, const std::string& name, size_t threads, std::ostream* out);
