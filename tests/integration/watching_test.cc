@@ -159,9 +159,9 @@ TEST_F(WatchingTest, TraceExplainsEveryCounter) {
   WriteConcurrently();
   const Clocks last = Settle();
   for (const auto& [id, counter] : last) {
-    ASSERT_OK(WaitFor("the last line", kPatience, [&] {
-      return std::regex_search(trace.out(), std::regex(absl::StrCat("  ", id, " +", counter, "  ")));
-    })) << trace.out();
+    const std::regex line(absl::StrCat("  ", id, " +", counter, "  "));
+    ASSERT_OK(WaitFor("the last line", kPatience, [&] { return std::regex_search(trace.out(), line); }))
+        << trace.out();
   }
   EXPECT_EQ(trace.SignalAndWait(SIGINT), 0);
   for (const char* text :
