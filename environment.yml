@@ -38,4 +38,3 @@ dependencies:
   - patchelf=0.19.2
   - gtest=1.17.0
   - gmock=1.17.0
-  - benchmark=1.9.5

@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 # The libraries that only the servers, the command line client and the tests need.
-_not_for_clients='rocksdb|lua|hiredis|tcmalloc|prometheus|benchmark|gtest|gmock|boost|CLI'
+_not_for_clients='rocksdb|lua|hiredis|tcmalloc|prometheus|gtest|gmock|boost|CLI'
 
 # _write_pkg_config FILE REAL: writes a pkg-config that knows all libraries except for those above.
 _write_pkg_config() {
