@@ -110,21 +110,6 @@ class OneNodeTest(ServerTest):
         self.assertEqual(client.pipeline("XCLAIM s g b 0 3-0 JUSTID", "XACK s g 1 2 3", "XDEL s 3", "XADD s 4 f v"),
                          [[b"3-0"], 3, 1, b"4-0"])
 
-    def test_a_backlog_beyond_the_limits_of_a_command_comes_in_parts(self):
-        client = self.connect(self.start_node("--durability", "interval", "--memory-bytes-max", "128MiB"))
-        for entries, value in (60_000, "v"), (100, "v" * 100_000):
-            client.pipeline("DEL s", "XGROUP CREATE s g 0 MKSTREAM")
-            for _ in range(20):
-                client.call("EVAL", "for i = 1, ARGV[1] do redis.call('XADD', 's', '*', 'f', ARGV[2]) end", 0,
-                            entries // 20, value)
-            while read(client, "a", count=0):
-                pass
-            self.assertEqual(client.call("XPENDING", "s", "g")[0], entries)
-            again = ["0"]
-            while part := read(client, "a", count=0, position=again[-1]):
-                again += part
-            self.assertEqual(len(again) - 1, entries)
-
     def test_a_dump_has_the_groups_and_get_shows_only_the_entries(self):
         source, target = self.start_node(), self.start_node()
         fill(self.connect(source), large=0)

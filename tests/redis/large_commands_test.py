@@ -7,7 +7,7 @@ import select
 import time
 import uuid
 
-from tests.redis.resp import Connection, Error, encode
+from tests.redis.resp import NULL_ARRAY, Connection, Error, encode
 from tests.redis.servers import (NodeWithPassword, Redis, ServerTest, logs_after_failure, make_primary, same_roles,
                                  wait_until_in_sync)
 from tests.support.nodes import Node, cluster, start, wait_for, wait_until_converged
@@ -233,6 +233,29 @@ class LimitTest(PairTest):
                 self.assert_error(client.call(command, ENDLESS, 0), "ERR .*no effect")
                 self.assert_error(client.transaction(*[(command, ENDLESS, 0)] * 100), "ERR .*no effect")
                 self.assertLess(time.monotonic() - began_s, 1 + SLACK_S)
+
+
+class ConsumerGroupTest(ServerTest):
+    def read(self, client, position):
+        """Returns the ids that a read without a COUNT gets."""
+        reply = client.call("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", position)
+        self.assertNotIsInstance(reply, Error)
+        return [] if reply == NULL_ARRAY else [entry for entry, _ in reply[0][1]]
+
+    def test_a_backlog_beyond_the_limits_of_a_command_comes_in_parts(self):
+        client = self.connect(self.start_node("--durability", "interval", MEMORY, 128 * MIB))
+        for entries, value in (60_000, "v"), (100, "v" * 100_000):
+            client.pipeline("DEL s", "XGROUP CREATE s g 0 MKSTREAM")
+            for _ in range(20):
+                client.call("EVAL", "for i = 1, ARGV[1] do redis.call('XADD', 's', '*', 'f', ARGV[2]) end", 0,
+                            entries // 20, value)
+            while self.read(client, ">"):
+                pass
+            self.assertEqual(client.call("XPENDING", "s", "g")[0], entries)
+            again = ["0"]
+            while part := self.read(client, again[-1]):
+                again += part
+            self.assertEqual(len(again) - 1, entries)
 
 
 class ShortScriptTest(PairTest):

@@ -22,8 +22,9 @@ OPTIONS = ("--memory-bytes-max", MEMORY_BYTES_MAX, "--durability", "interval")
 LARGE = os.urandom(MIB)
 SERVICE = "/lamppost.kv.v1.KvService/"
 BUFFER_LIMIT = "67108864 bytes, a quarter of --memory-bytes-max"
-# Even an idle node takes this much more memory with AddressSanitizer. Only then does .bazelrc set the variable.
-SANITIZER_BYTES = 50 * MIB if "ASAN_OPTIONS" in os.environ else 0
+# With AddressSanitizer, an idle node takes 50 MiB more, and every eight bytes take another one of shadow memory. Only
+# then does .bazelrc set the variable.
+SANITIZER_BYTES = 50 * MIB + MEMORY_BYTES_MAX // 8 if "ASAN_OPTIONS" in os.environ else 0
 
 # By default, AddressSanitizer holds back as much freed memory as the node may use in total.
 os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
