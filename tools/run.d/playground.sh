@@ -9,7 +9,8 @@ source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 
 no_options "$0" "$@"
 need_packages playground
-flags=(-std=c++20 -Os -flto -DNDEBUG -fno-exceptions -fno-rtti)
+# With -Oz, Emscripten turns inlining off. Calls to the small functions of the standard library then take more room.
+flags=(-std=c++20 -Oz -finline-functions -flto -DNDEBUG -fno-exceptions -fno-rtti)
 cache=$LAMPPOST_CACHE/playground-$(em++ -dumpversion)-$(cksum <<<"${flags[*]}" | cut -d" " -f1)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
@@ -70,7 +71,7 @@ build_core() {
   wait $!
   em++ -O1 -g0 "$cache"/{replica,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM \
     -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2
-  wasm-opt -Oz --strip-debug core.wasm -o core.wasm
+  wasm-opt -Oz --low-memory-unused --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"
 }
 
@@ -80,7 +81,7 @@ build_page() {
   mkdir -p "$out"
   echo "Lamppost and Abseil (Copyright The Abseil Authors) have the first licence. The other libraries follow." |
     cat - LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev,emscripten}/copyright >"$out/LICENSES.txt" || complain "some licences are missing"
-  gzip -9 -n "$work/core.wasm"
+  zopfli "$work/core.wasm"
   NODE_PATH=$work esbuild playground/main.js --bundle --minify --charset=utf8 --loader:.txt=text --loader:.gz=binary --log-level=warning --outfile="$out/playground.js"
   cat clients/console/console.css clients/diagram/{drawing,marks}.css playground/playground.css >"$out/playground.css"
   sed -e '/<!--files-->/r playground/head.html' -e '/<!--files-->/,/main\.js/d' -e '/<!--controls-->/r clients/diagram/controls.html' \
