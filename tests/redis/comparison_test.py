@@ -367,17 +367,6 @@ class ComparisonTest(ServerTest):
             self.assertCountEqual(node.call("GEORADIUSBYMEMBER", "world", centre, radius, "m"),
                                   [name for name, distance in zip(names, distances) if distance < radius])
 
-    def test_the_nearest_members_of_a_large_area_take_little_memory(self):
-        small = self.start_node("--durability", "interval", "--memory-bytes-max", "128MiB")
-        fill = "for i = 1, 500 do redis.call('GEOADD', 'g', 10 + i / 500, 50 + ARGV[1] / 50, ARGV[2] .. i) end"
-        replies = []
-        for client in self.connect(self.servers[0]), self.connect(small):
-            for row in range(50):
-                client.call("EVAL", fill, 0, row, f"{row:1000}:")
-            replies.append(client.call(*"GEOSEARCH g FROMLONLAT 10.5003 50.503 BYRADIUS 500 km ASC COUNT 3".split()))
-        self.assertEqual(len(replies[0]), 3)
-        self.assertEqual(*replies)
-
     def test_a_number_that_overflows_is_no_float(self):
         for server in self.servers:
             for command in "ZADD z 1e99999 a", "HINCRBYFLOAT h a 1e99999", "GEOADD g 1e99999 0 a":

@@ -235,27 +235,41 @@ class LimitTest(PairTest):
                 self.assertLess(time.monotonic() - began_s, 1 + SLACK_S)
 
 
-class ConsumerGroupTest(ServerTest):
-    def read(self, client, position):
-        """Returns the ids that a read without a COUNT gets."""
-        reply = client.call("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", position)
+class LeastMemoryTest(ServerTest):
+    def setUp(self):
+        self.client = self.connect(self.start_node("--durability", "interval", MEMORY, 128 * MIB))
+
+    def read(self, position):
+        """Returns the ids that a consumer gets without a COUNT."""
+        reply = self.client.call("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", position)
         self.assertNotIsInstance(reply, Error)
         return [] if reply == NULL_ARRAY else [entry for entry, _ in reply[0][1]]
 
-    def test_a_backlog_beyond_the_limits_of_a_command_comes_in_parts(self):
-        client = self.connect(self.start_node("--durability", "interval", MEMORY, 128 * MIB))
+    def test_the_backlog_of_a_consumer_group_comes_in_parts(self):
+        fill = "for i = 1, ARGV[1] do redis.call('XADD', 's', '*', 'f', ARGV[2]) end"
         for entries, value in (60_000, "v"), (100, "v" * 100_000):
-            client.pipeline("DEL s", "XGROUP CREATE s g 0 MKSTREAM")
+            self.client.pipeline("DEL s", "XGROUP CREATE s g 0 MKSTREAM")
             for _ in range(20):
-                client.call("EVAL", "for i = 1, ARGV[1] do redis.call('XADD', 's', '*', 'f', ARGV[2]) end", 0,
-                            entries // 20, value)
-            while self.read(client, ">"):
+                self.client.call("EVAL", fill, 0, entries // 20, value)
+            while self.read(">"):
                 pass
-            self.assertEqual(client.call("XPENDING", "s", "g")[0], entries)
+            self.assertEqual(self.client.call("XPENDING", "s", "g")[0], entries)
             again = ["0"]
-            while part := self.read(client, again[-1]):
+            while part := self.read(again[-1]):
                 again += part
             self.assertEqual(len(again) - 1, entries)
+
+    def test_the_nearest_members_of_a_large_area_take_little_memory(self):
+        redis = self.launch(Redis())
+        redis.wait_until_ready()
+        fill = "for i = 1, 500 do redis.call('GEOADD', 'g', 10 + i / 500, 50 + ARGV[1] / 50, ARGV[2] .. i) end"
+        replies = []
+        for client in self.connect(redis), self.client:
+            for row in range(50):
+                client.call("EVAL", fill, 0, row, f"{row:1000}:")
+            replies.append(client.call(*"GEOSEARCH g FROMLONLAT 10.5003 50.503 BYRADIUS 500 km ASC COUNT 3".split()))
+        self.assertEqual(len(replies[0]), 3)
+        self.assertEqual(*replies)
 
 
 class ShortScriptTest(PairTest):
