@@ -157,9 +157,9 @@ if [ "$scope" = --all ]; then
   step release ./run release --all
   step "second package, and nodes of both builds" package_again
   read -r -a targets < <(all_targets)
-  # The option includes all manual targets, but only clang can link the fuzzer.
+  # The option includes all manual targets. But only clang can link the fuzzer, and a precompiled header is no library.
   step "each file by itself" run_bazel build --config=separate --keep_going --build_manual_tests -- "${targets[@]}" \
-    -//tests/fuzz:fuzz
+    -//tests/fuzz:fuzz -//third_party/precompiled/...
   # With the sanitizers, tests take up to ten times as long.
   run_bazel_tests "tests with sanitizers" run_bazel_with_clang "${targets[*]}" "by_name noasan" --config=fuzz \
     --test_timeout=1800 --local_test_jobs=HOST_CPUS
