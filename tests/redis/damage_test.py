@@ -33,8 +33,16 @@ def names(prefix):
     return [f"{prefix}{i:03}" for i in range(KEYS)]
 
 
+def stop_with_table(node):
+    """A start turns the write-ahead log into a table. A running node could rewrite or cache that table."""
+    node.stop()
+    start(node)
+    node.stop()
+
+
 def damage(node, text, files="*.sst", which=slice(None)):
     """Destroys the blocks with the text. `which` selects among its occurrences in each file."""
+    assert node.process.poll() is not None, "a running node could replace its files meanwhile"
     hits = 0
     for path in node.data.glob(files):
         content = path.read_bytes()
@@ -85,12 +93,6 @@ class DamageTest(ServerTest):
 
     def fill(self, node, prefix):
         self.connect(node).pipeline(*(("SET", name, value_of(name)) for name in names(prefix)))
-
-    def stop_with_table(self, node):
-        """A start turns the write-ahead log into a table. A running node could rewrite or cache that table."""
-        node.stop()
-        start(node)
-        node.stop()
 
     def write_later(self, node):
         replies = self.connect(node).pipeline("INCR orders", "RPUSH jobs a b c", "LPOP jobs", "DEL deleted")
@@ -164,7 +166,7 @@ class WithoutWitnessTest(DamageTest):
         b.stop()
         self.fill(a, "new")
         self.connect(a).pipeline(*(("HSET", "zone", name, value_of(name)) for name in names("field")))
-        self.stop_with_table(a)
+        stop_with_table(a)
         for name in "old100", "new100", "new200", "field100":
             damage_value(a, name)
         start(a)
@@ -197,12 +199,11 @@ class WithoutWitnessTest(DamageTest):
     def test_writes_count_although_the_damage_has_destroyed_the_state_that_records_them(self):
         a, b = self.start_cluster("--redis-wait", "4s")
         b.stop()
-        self.stop_with_table(a)
+        stop_with_table(a)
         start(a)
         self.fill(a, "new")
-        older_tables = set(a.data.glob("*.sst"))
-        self.stop_with_table(a)
-        [table] = set(a.data.glob("*.sst")) - older_tables
+        stop_with_table(a)
+        [table] = (table for table in a.data.glob("*.sst") if value_of("new200") in table.read_bytes())
         os.truncate(table, table.read_bytes().index(value_of("new200")))  # The state follows the data.
         for log in a.data.glob("0*.log"):
             log.unlink()
@@ -218,7 +219,7 @@ class WithoutWitnessTest(DamageTest):
         key = value_of("key").hex()[:40]
         a.call("SET", key, 1)
         self.write_later(a)
-        self.stop_with_table(a)
+        stop_with_table(a)
         a.cut_power()
         damage(a, key[10:].encode(), which=slice(1, 2))  # The log follows the data.
         a.start()
@@ -234,7 +235,7 @@ class WithoutWitnessTest(DamageTest):
         a.call("HSET", "zone", *(word for name in names("field") for word in (name, value_of(name)[500:520])))
         a.call("SADD", "fill", *names("member"))  # Its index keeps the bad block apart from the last elements.
         self.write_later(a)
-        self.stop_with_table(a)
+        stop_with_table(a)
         damage_value(a, "field100", which=slice(1, 2))  # The index follows the data.
         start(a)
         is_acknowledged = False  # The sweep may share the commit of the DEL, which then fails with it.
@@ -261,7 +262,7 @@ class WithoutWitnessTest(DamageTest):
         b.cut_power()
         shutil.rmtree(b.data)
         self.connect(a).pipeline(*(("SET", f"many{i}", 1) for i in range(10000)))  # Enough for a full Sync.
-        self.stop_with_table(a)
+        stop_with_table(a)
         damage_value(a, "old100")
         start(a)
         self.write_later(a)
@@ -283,7 +284,7 @@ class WithoutWitnessTest(DamageTest):
         b.stop()
         for name in names("grpc"):
             a.post("lamppost.kv.v1.KvService/Put", key=name, value={"text": value_of(name).hex()})
-        self.stop_with_table(a)
+        stop_with_table(a)
         damage(a, value_of("grpc100").hex()[500:540].encode())
         with self.healing(a, b):
             a.start()
@@ -371,7 +372,7 @@ class WithWitnessTest(DamageTest):
         b.stop()
         self.fill(a, "new")
         self.write_later(a)
-        self.stop_with_table(a)
+        stop_with_table(a)
         damage_value(a, "new100")
         start(a)
         b.start()

@@ -3,7 +3,7 @@
 import re
 import subprocess
 
-from tests.redis.damage_test import damage_value, names, value_of
+from tests.redis.damage_test import damage_value, names, stop_with_table, value_of
 from tests.redis.health_test import MIB, SmallDiskNode, enter_mount_namespace
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
 from tests.redis.three_hosts import run_ip, three_hosts
@@ -91,9 +91,9 @@ class WithoutWitnessTest(VerdictTest):
     def test_a_damaged_store(self):
         node = self.start_node("--scrub-interval", "1s")
         self.connect(node).pipeline(*(("SET", name, value_of(name)) for name in names("key")))
-        node.stop()
-        start(node)  # Turns the write-ahead log into a table.
+        stop_with_table(node)
         damage_value(node, "key150")
+        start(node)
         self.await_verdict(node, UNSAFE, "the store of A is damaged; A serves")
 
 
