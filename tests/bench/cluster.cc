@@ -157,12 +157,13 @@ absl::Status Cluster::WaitFor(int node, const std::string& condition,
 }
 
 absl::Status Cluster::WaitConverged(int64_t deadline_ms) {
-  std::string hash;
+  // An earlier hash would not do: it changes without a client, when the nodes remove an emptied collection.
+  const auto converged = [this](const kv::v1::StatusResponse& status) {
+    if (!status.converged()) return false;
+    const absl::StatusOr<kv::v1::StatusResponse> first = Status(0);
+    return first.ok() && first->content_hash() == status.content_hash();
+  };
   for (int node = 0; node < size(); ++node) {
-    const auto converged = [node, &hash](const kv::v1::StatusResponse& status) {
-      if (node == 0) hash = status.content_hash();
-      return status.converged() && status.content_hash() == hash;
-    };
     if (absl::Status status = WaitFor(node, "converged", converged, deadline_ms); !status.ok()) return status;
   }
   return absl::OkStatus();
