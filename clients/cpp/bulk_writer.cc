@@ -261,12 +261,16 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
                             ? Effect::kPossible
                             : EffectOf(CallKind::kRepeatableWrite, end.reach, end.status);
   const std::string node = client_->options().nodes[retry_.node()].HostPort();
+  // If the time runs out before a retry has connected, the previous attempt shows the real cause.
+  const bool is_cut_short =
+      end.reach == Reach::kNotSent && retry_.attempts() > 0 && retry_.ConnectTimeoutMs(now_us / 1000) <= 0;
+  if (!is_cut_short) cause_ = end.status;
   RetryDecision decision;
   bool over = false;
   Failover failover = Failover::kAlways;
   {
     std::lock_guard<std::mutex> lock(mutex_);
-    end_.node = node;
+    if (!is_cut_short) end_.node = node;
     over = stopping_ || batches_.empty();
     if (!over && IsProxyFailure(end.status)) has_short_streams_ = true;
     // The node's status concerns the first batch. Later ones may have been written regardless.
@@ -294,7 +298,7 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
       note = absl::StrCat(" (", retry_.attempts(), retry_.attempts() == 1 ? " attempt" : " attempts",
                           decision.why.empty() ? "" : "; ", decision.why, ")");
     }
-    if (!stopping_) Fail(end.status, note);
+    if (!stopping_) Fail(cause_, note);
     return false;
   }
   changed_.wait_for(lock, std::chrono::milliseconds(decision.delay_ms), [this] { return stopping_; });

@@ -114,7 +114,8 @@ class BulkWriter {
   const BulkOptions options_;
   const int64_t started_ms_;
   const std::vector<std::unique_ptr<StreamLink>> links_;
-  StreamRetry retry_;  // Writer thread only.
+  StreamRetry retry_;   // Writer thread only.
+  absl::Status cause_;  // The error to report if no retry follows. Writer thread only.
 
   std::mutex mutex_;
   std::condition_variable changed_;

@@ -18,6 +18,27 @@ std::vector<kv::v1::WriteOperation> PutOf(const std::string& key, const std::str
   return operations;
 }
 
+// Lets a test choose when the time runs out, however slow the machine is.
+class SkippingTime final : public TimeSource {
+ public:
+  int64_t NowUs() override { return steady_.NowUs() + skipped_ms_ * 1000; }
+  void SleepMs(int64_t duration_ms) override { steady_.SleepMs(duration_ms); }
+  void SkipIdleTimeout() { skipped_ms_ += BulkOptions().idle_timeout_ms; }
+
+ private:
+  SteadyTimeSource steady_;
+  std::atomic<int64_t> skipped_ms_{0};
+};
+
+BulkEnd WriteOneBatch(const ClientOptions& options, std::shared_ptr<TimeSource> time) {
+  ClientEnvironment environment;
+  environment.time = std::move(time);
+  Client client(options, environment);
+  BulkWriter writer(&client, {});
+  EXPECT_TRUE(writer.Add(PutOf("k")));
+  return writer.Finish();
+}
+
 TEST(BulkWriterTest, ReportsAllAnswersInOrderAndAdvancesTheClock) {
   FakeNode node("A");
   Client client(OptionsFor({node.port()}));
@@ -139,48 +160,44 @@ TEST(BulkWriterTest, RetriesTemporaryErrors) {
   EXPECT_TRUE(writer.Finish().status.ok());
 }
 
-// The first node is unreachable. The second one accepts a batch and does not answer.
 TEST(BulkWriterTest, FailsIfNoAnswerArrivesInTime) {
-  auto node = std::make_unique<FakeNode>("A");
-  const int port = node->port();
-  node->Stop();
-  Client client(OptionsFor({port}));
-  BulkOptions options;
-  options.idle_timeout_ms = 300;
-  BulkWriter unreachable(&client, options);
-  ASSERT_TRUE(unreachable.Add(PutOf("k")));
-  BulkEnd end = unreachable.Finish();
-  EXPECT_EQ(ErrorReason(end.status), "NOT_CONNECTED");
-  EXPECT_EQ(end.outcome, Outcome::kFailed);
-
+  const auto time = std::make_shared<SkippingTime>();
   std::atomic<bool> over{false};
-  FakeNode silent("B");
+  FakeNode silent("A");
   silent.service().SetAfterApply([&] {
+    time->SkipIdleTimeout();
     while (!over) std::this_thread::yield();
   });
-  Client other(OptionsFor({silent.port()}));
-  options.stall_ms = 200;
-  BulkWriter stalled(&other, options);
-  ASSERT_TRUE(stalled.Add(PutOf("k")));
-  end = stalled.Finish();
+  const BulkEnd end = WriteOneBatch(OptionsFor({silent.port()}), time);
   EXPECT_EQ(end.status.code(), absl::StatusCode::kDeadlineExceeded) << end.status;
   EXPECT_EQ(end.outcome, Outcome::kUnknown);
   over = true;
 }
 
-// A node reports that the batch is written but not yet replicated, and then rejects all retries.
+TEST(BulkWriterTest, ReportsTheCauseIfTheTimeRunsOutBeforeARetry) {
+  const auto time = std::make_shared<SkippingTime>();
+  FakeNode first("A");
+  FakeNode second("B");
+  first.Stop();
+  ClientOptions options = OptionsFor({first.port(), second.port()});
+  options.observer = [&](const AttemptReport&) { time->SkipIdleTimeout(); };
+  const BulkEnd end = WriteOneBatch(options, time);
+  EXPECT_EQ(ErrorReason(end.status), "NOT_CONNECTED") << end.status;
+  EXPECT_EQ(end.node, options.nodes[0].HostPort());
+  EXPECT_EQ(end.outcome, Outcome::kFailed);
+}
+
+// A node reports that the batch is written but not yet replicated, and then rejects the retry.
 TEST(BulkWriterTest, ReportsPendingIfABatchIsNotReplicated) {
+  const auto time = std::make_shared<SkippingTime>();
   FakeNode node("A");
-  Client client(OptionsFor({node.port()}));
   node.service().RefuseNext(MakeError(absl::StatusCode::kDeadlineExceeded, "REPLICAS_PENDING", "1 of 2"));
-  for (int i = 0; i < 1000; ++i) {
-    node.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "STARTING", "wait", 10));
-  }
-  BulkOptions options;
-  options.idle_timeout_ms = 300;
-  BulkWriter writer(&client, options);
-  ASSERT_TRUE(writer.Add(PutOf("k")));
-  const BulkEnd end = writer.Finish();
+  node.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "STARTING", "wait", 10));
+  ClientOptions options = OptionsFor({node.port()});
+  options.observer = [&](const AttemptReport& report) {
+    if (ErrorReason(report.status) == "STARTING") time->SkipIdleTimeout();
+  };
+  const BulkEnd end = WriteOneBatch(options, time);
   EXPECT_EQ(ErrorReason(end.status), "REPLICAS_PENDING") << end.status;
   EXPECT_EQ(end.outcome, Outcome::kPending);
 }

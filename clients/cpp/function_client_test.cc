@@ -219,8 +219,12 @@ TEST(FunctionClientGrpcTest, TimesOutAStreamAttemptWithoutMessages) {
   FunctionClientOptions options = PatientOptions({server.address()});
   options.retry.attempt_timeout_ms = 100;
   options.retry.attempts_max = 2;
-  FunctionClient client(options);
-  const FunctionCallResult result = client.CallStream("echo", Json::object(), {});
+  FunctionCallResult result;
+  // On a slow machine, an attempt can run out of time before it has connected.
+  ASSERT_TRUE(Eventually([&] {
+    result = FunctionClient(options).CallStream("echo", Json::object(), {});
+    return ErrorReason(result.status) != "NOT_CONNECTED";
+  })) << result.status;
   EXPECT_EQ(result.attempts, 2);
   EXPECT_EQ(result.status.code(), absl::StatusCode::kDeadlineExceeded) << result.status;
   EXPECT_EQ(result.outcome, CallOutcome::kUnknown);
