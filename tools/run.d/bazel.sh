@@ -20,4 +20,5 @@ if [ "$1" = test ]; then
   need_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
 fi
 keep_bazel_server
+note_step "bazel $1"
 run_bazel "$@"
