@@ -16,6 +16,11 @@ namespace {
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 constexpr uint64_t kFrameHeaderBytes = 5;  // gRPC sends them before each message.
 
+// Returns the time without an answer after which the writer gives a stream up.
+int64_t StallMs(const BulkOptions& options) {
+  return std::min<int64_t>(10'000, options.idle_timeout_ms);
+}
+
 }  // namespace
 
 BulkWriter::BulkWriter(Client* client, BulkOptions options)
@@ -100,7 +105,7 @@ void BulkWriter::BreakIfStalled() {
     changed_.notify_all();
   }
   if (context_ == nullptr || batches_.empty() || stalled_) return;
-  if (client_->time().NowMs() - progress_ms_ < options_.stall_ms) return;
+  if (client_->time().NowMs() - progress_ms_ < StallMs(options_)) return;
   stalled_ = true;
   context_->TryCancel();
 }
@@ -187,7 +192,7 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   context_ = nullptr;
   if (stalled_) {
     end.status =
-        absl::DeadlineExceededError(absl::StrCat("the node has not answered for ", options_.stall_ms, " ms"));
+        absl::DeadlineExceededError(absl::StrCat("the node has not answered for ", StallMs(options_), " ms"));
   } else if (end.status.ok() && (is_full_ ? next_ > 0 : !batches_.empty())) {
     end.status = absl::UnavailableError("the node ended the stream");
   } else if (ErrorReason(end.status) == kProxyBodyLimit && !is_short_) {

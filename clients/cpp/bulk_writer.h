@@ -6,7 +6,8 @@
 //
 // Each batch gets a request id. Unanswered batches, limited by BulkOptions, are kept and sent again when the
 // stream breaks: first to the same node, then to others, unless increments or conditional writes may have
-// had an effect. Add blocks while there is no room, so a slow node slows the sender down.
+// had an effect. Add blocks while there is no room, so a slow node slows the sender down. A stream
+// without an answer for 10 s counts as broken.
 //
 // A proxy may limit the size of a whole stream. Once a proxy has broken a stream, or a batch could not be
 // sent again through a proxy, the writer therefore starts a new stream after every kShortStreamBytesMax.
@@ -48,7 +49,6 @@ struct BulkOptions {
   uint32_t replicas = 0;                   // For each batch; see BulkWriteRequest.
   std::optional<int64_t> timeout_ms;       // For everything.
   int64_t idle_timeout_ms = 60'000;        // Fails after this time without any answer.
-  int64_t stall_ms = 10'000;               // Opens a new stream after this time without an answer.
   // Called for each batch in order, on the writer's thread. May be empty.
   std::function<void(const kv::v1::BulkWriteResponse&)> on_answer;
 };

@@ -1,5 +1,6 @@
 #include "clients/cpp/bulk_writer.h"
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -18,12 +19,14 @@ std::vector<kv::v1::WriteOperation> PutOf(const std::string& key, const std::str
   return operations;
 }
 
+constexpr int64_t kIdleTimeoutMs = 9000;  // Less than the time after which the writer opens a new stream.
+
 // Lets a test choose when the time runs out, however slow the machine is.
 class SkippingTime final : public TimeSource {
  public:
   int64_t NowUs() override { return steady_.NowUs() + skipped_ms_ * 1000; }
   void SleepMs(int64_t duration_ms) override { steady_.SleepMs(duration_ms); }
-  void SkipIdleTimeout() { skipped_ms_ += BulkOptions().idle_timeout_ms; }
+  void SkipIdleTimeout() { skipped_ms_ += kIdleTimeoutMs; }
 
  private:
   SteadyTimeSource steady_;
@@ -34,7 +37,9 @@ BulkEnd WriteOneBatch(const ClientOptions& options, std::shared_ptr<TimeSource> 
   ClientEnvironment environment;
   environment.time = std::move(time);
   Client client(options, environment);
-  BulkWriter writer(&client, {});
+  BulkOptions bulk;
+  bulk.idle_timeout_ms = kIdleTimeoutMs;
+  BulkWriter writer(&client, bulk);
   EXPECT_TRUE(writer.Add(PutOf("k")));
   return writer.Finish();
 }
@@ -170,6 +175,7 @@ TEST(BulkWriterTest, FailsIfNoAnswerArrivesInTime) {
   });
   const BulkEnd end = WriteOneBatch(OptionsFor({silent.port()}), time);
   EXPECT_EQ(end.status.code(), absl::StatusCode::kDeadlineExceeded) << end.status;
+  EXPECT_THAT(std::string(end.status.message()), ::testing::HasSubstr("not answered for 9000 ms"));
   EXPECT_EQ(end.outcome, Outcome::kUnknown);
   over = true;
 }
