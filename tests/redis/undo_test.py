@@ -1,8 +1,9 @@
-"""A former primary undoes more data than fits into its memory, also if it is killed on the way."""
+"""A former primary undoes large writes: within its memory, at a bounded cost, and without a second primary."""
 
 import os
+import pathlib
 
-from tests.redis.resp import encode
+from tests.redis.resp import encode, is_refusal
 from tests.redis.servers import ServerTest, wait_until_in_sync
 from tests.support.nodes import start, wait_for, wait_until_converged
 
@@ -11,9 +12,40 @@ MEMORY_BYTES = 256 << 20
 KEYS, VALUE_BYTES = 3000, 100_000
 # The primary must delete all keys before it notices that it is cut off.
 PATIENT = "--redis-timeout", "30s"
+PUSH = """local part = {}
+for i = 1, 5000 do part[i] = 'hit' end
+for _ = 1, ARGV[1] / 5000 do redis.call('LPUSH', KEYS[1], unpack(part)) end"""
+ELEMENTS = 400_000
+
+
+def processor_ticks(node):
+    return sum(map(int, pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().split()[13:15]))
 
 
 class LargeUndoTest(ServerTest):
+    def test_the_undo_of_a_push_costs_at_most_twice_the_push(self):
+        nodes = self.start_pair(*PATIENT)
+        former = wait_until_in_sync(*nodes)
+        [other] = [node for node in nodes if node is not former]
+        former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
+        before = processor_ticks(former)
+        self.connect(former).send(encode("EVAL", PUSH, 1, "hits", ELEMENTS))
+        wait_for("the push", lambda: "keys" in former.post(API + "KvService/Status"))
+        push_ticks = processor_ticks(former) - before
+        former.kill()
+        wait_until_in_sync(other)
+
+        former.start()
+        wait_for("the node to open its store", lambda: former.log().count("message=serving") == 2)
+        before = processor_ticks(former)
+        replies = []
+        wait_for("the former primary to serve",
+                 lambda: replies.append(former.call("INCR", "id")) or not is_refusal(replies[-1]))
+        wait_until_in_sync(*nodes)
+        self.assertLessEqual(processor_ticks(former) - before, 2 * push_ticks)
+        self.assertIn("undoes", former.log())
+        self.assertEqual([replies[-1], other.call("INCR", "id"), other.call("EXISTS", "hits")], [1, 2, 0])
+
     def test_the_undo_of_flushall_stays_within_the_memory_and_survives_a_kill(self):
         nodes = self.start_pair("--memory-bytes-max", MEMORY_BYTES, *PATIENT)
         former = wait_until_in_sync(*nodes)

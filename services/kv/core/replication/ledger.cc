@@ -309,6 +309,10 @@ void Ledger::Queue(Conflict conflict) {
     ++dropped_losses_;
     return;
   }
+  if (conflict.is_undone) {
+    ++undo_entries_;
+    undo_bytes_ += BytesOf(conflict);
+  }
   losses_.push_back(std::move(conflict));
   losses_bytes_ += BytesOf(losses_.back());
   while (losses_.size() > limits().entries_max || losses_bytes_ > bytes_max) {

@@ -58,7 +58,13 @@ class Ledger {
   // than the ledger can hold, the first ones are dropped, as they would be a moment later. Returns whether
   // the two versions count as a conflict.
   bool AddLoss(const std::string& stored_key, const Version& winner, const Version& loser);
-  // The same for a write that was undone. restored: the key's version now, or null.
+  // Each undo has its own room, and so has its continuation after a restart; see LedgerLimits.
+  void BeginUndo() { undo_entries_ = undo_bytes_ = 0; }
+  bool HasRoomForUndone() const {
+    return undo_entries_ < limits().undo_entries_max && undo_bytes_ < limits().undo_bytes_max;
+  }
+  // As AddLoss, for a write that was undone. restored: the key's version now, or null.
+  // REQUIRES: HasRoomForUndone().
   void AddUndone(const std::string& stored_key, const Version* restored, const Version& undone);
   // For a header that lost. Call it before any further write, so that each version that knows of the merge
   // also depends on this record.
@@ -128,6 +134,8 @@ class Ledger {
   std::optional<uint64_t> over_since_ms_;
 
   uint64_t conflicts_ = 0;
+  uint64_t undo_entries_ = 0;  // These two belong to the latest undo.
+  uint64_t undo_bytes_ = 0;
   std::vector<EndingElement> ending_;  // The rest belongs to this group.
   std::deque<Conflict> losses_;
   size_t losses_bytes_ = 0;

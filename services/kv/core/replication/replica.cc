@@ -564,15 +564,18 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
       *store_, kept_counter, [this](size_t bytes) { data_.table()->NoteProgress(StepsForARecord(bytes)); });
   if (!keys.ok()) return keys;
   sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
+  ledger_.BeginUndo();
   ContinueUndo();
   return keys;
 }
 
 // The table keeps each key that the undo has changed until the commit, with its earlier and its present
-// value.
+// value. So the group reads ahead only once many keys have fitted, which shows that they are small.
 void Replica::ContinueUndo() {
+  constexpr size_t kPrefetchedKeys = 256;
   const uint64_t read_bytes_end = data_.table()->read_bytes() + options_.undo_group_bytes;
-  while (IsUndoing()) {
+  for (size_t steps = 1; IsUndoing(); ++steps) {
+    if (steps % kPrefetchedKeys == 0) Prefetch(data_.undo_log()->NextKeys(kPrefetchedKeys));
     if (absl::StatusOr<UndoLog::Step> step = merger_.TakeUndoStep(); step.ok()) {
       UndoKey(*std::move(step));
     } else {
@@ -584,7 +587,7 @@ void Replica::ContinueUndo() {
 
 void Replica::UndoKey(UndoLog::Step step) {
   const std::string& key = step.key;
-  const Version* const present = *data_.table()->Find(key);
+  const Version* const present = ledger_.HasRoomForUndone() ? *data_.table()->Find(key) : nullptr;
   const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
   merger_.Restore(key, std::exchange(step.before, std::nullopt));
   for (Version& received : step.received) {
@@ -595,8 +598,7 @@ void Replica::UndoKey(UndoLog::Step step) {
                        });
     MergeSiblings(first_key_change);
   }
-  const Version* const restored = *data_.table()->Find(key);
-  if (undone) ledger_.AddUndone(key, restored, *undone);
+  if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {

@@ -32,6 +32,10 @@ struct LedgerLimits {
   size_t entries_max = 250'000;            // Each record takes about Ledger::kIndexBytesForARecord of memory.
   uint64_t bytes_max = uint64_t{1} << 30;  // Of the keys and values on the disk.
   uint64_t group_bytes_max = uint64_t{128} << 20;  // The memory of the new entries of one group.
+  // An entry costs several times as much as its write, and no client was promised an undone write. So an undo
+  // adds no further entry once it has reached one of these two.
+  size_t undo_entries_max = 1000;
+  uint64_t undo_bytes_max = uint64_t{16} << 20;
   // An entry expires at most this long after it was written or resolved, by its writer's wall clock.
   uint64_t age_max_ms = uint64_t{30} * 24 * 60 * 60 * 1000;
 };

@@ -348,5 +348,23 @@ TEST_F(OwedWritesTest, RecordsRevealTheWritesThatAnOutdatedStateLacks) {
   EXPECT_FALSE(HasB(without_state)) << "nothing tells the origin of the record";
 }
 
+TEST_F(UndoTest, EachUndoLeavesOnlyItsFirstValuesInTheLedger) {
+  const size_t entries_max = LedgerLimits().undo_entries_max;
+  const auto undo_puts = [this](absl::string_view prefix, size_t keys, uint64_t fence) {
+    SetFence(kB, fence);
+    Proposal proposal;
+    for (size_t i = 0; i < keys; ++i)
+      proposal.operations.emplace_back(absl::StrCat(prefix, i), testing::PutText("v"));
+    proposal.is_undoable = true;
+    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(kA, [&](Replica* replica) { EXPECT_EQ(replica->Undo(0).value(), keys); });
+  };
+  undo_puts("many", entries_max + 500, 2);
+  EXPECT_EQ(ValuesAt(kA), Values());
+  EXPECT_EQ(UndoneAt(kA).size(), entries_max);
+  undo_puts("few", 3, 3);
+  EXPECT_EQ(UndoneAt(kA).size(), entries_max + 3);
+}
+
 }  // namespace
 }  // namespace lamppost::kv

@@ -251,6 +251,12 @@ absl::StatusOr<UndoLog::Step> UndoLog::TakeStep(const StoreReader& store, const 
   return step;
 }
 
+std::vector<absl::string_view> UndoLog::NextKeys(size_t keys_max) const {
+  std::vector<absl::string_view> keys;
+  for (size_t i = 0; i < std::min(keys_max, undo_->steps.size()); ++i) keys.push_back(undo_->steps[i].key);
+  return keys;
+}
+
 void UndoLog::WriteProgressTo(WriteBatch* batch) {
   std::string progress;
   if (IsUndoing()) {

@@ -81,6 +81,9 @@ class UndoLog {
   // all headers. DATA_LOSS: this step is damaged, and is skipped. REQUIRES: IsUndoing().
   absl::StatusOr<Step> TakeStep(const StoreReader& store, const Dictionary& dictionary);
 
+  // Returns the keys of the next steps. They are valid until TakeStep. REQUIRES: IsUndoing().
+  std::vector<absl::string_view> NextKeys(size_t keys_max) const;
+
   // Adds the changes since the last call.
   void WriteTo(WriteBatch* batch);
 
