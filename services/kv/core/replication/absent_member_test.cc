@@ -422,5 +422,16 @@ TEST_F(RetainedTombstoneTest, TombstonesThatCrowdOutTheKeysGoAfterSeconds) {
   }
 }
 
+TEST_F(AbsentMemberTest, APauseOfTheNodeDoesNotCountAsAnAbsenceOfItsPeer) {
+  SetDiskShort(kA);
+  Cut();
+  Settle();
+  cluster_.Advance(kGiveUpMs);
+  cluster_.RunUntilIdle(kA);
+  EXPECT_FALSE(HasGivenUp(kA));
+  Pass(kGiveUpMs);
+  EXPECT_TRUE(HasGivenUp(kA));
+}
+
 }  // namespace
 }  // namespace lamppost::kv

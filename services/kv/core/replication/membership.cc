@@ -715,11 +715,15 @@ void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit vis
 //
 // An absence begins when this node notices it, so that a pause of this node does not count.
 bool Membership::ReviewAbsences(Authority authority, bool lacks_room) {
+  // During a pause of this node, the answers of its peers wait unread.
+  const uint64_t step_ms = group_->now_ms - std::exchange(reviewed_ms_, group_->now_ms);
+  const uint64_t paused_ms = step_ms - std::min(step_ms, options_.answer_fresh_ms);
   bool waits_again = false;
   for (Peer& peer : peers_) {
     const bool is_absent =
         !peer.is_retired() && !IsAnswering(peer) && peer.follower_state() == FollowerState::kOut;
-    const uint64_t since_ms = std::max(peer.absent_since_ms().value_or(group_->now_ms), peer.last_heard_ms());
+    const uint64_t since_ms = std::max(
+        peer.absent_since_ms() ? *peer.absent_since_ms() + paused_ms : group_->now_ms, peer.last_heard_ms());
     peer.set_absent_since_ms(is_absent ? std::make_optional(since_ms) : std::nullopt);
     const bool is_due = lacks_room && group_->now_ms - since_ms >= options_.absence_ms;
     const bool gives_up = authority != Authority::kNone && is_absent && (peer.is_given_up() || is_due);

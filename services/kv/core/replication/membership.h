@@ -210,7 +210,8 @@ class Membership {
   std::vector<Peer> peers_;
   // The node was filling before its restart, and has forgotten what its peers had reported.
   bool was_filling_ = false;
-  bool has_moved_ = false;  // The store has writes from a time with other --peers.
+  uint64_t reviewed_ms_ = 0;  // The latest ReviewAbsences.
+  bool has_moved_ = false;    // The store has writes from a time with other --peers.
   std::string
       foreign_seed_;  // An address of --peers at which only a foreign node has answered. Usually empty.
   std::map<std::string, uint64_t> memory_bytes_;           // By node id: the latest report, which is stored.
