@@ -111,9 +111,11 @@ class WitnessTest(unittest.TestCase):
         pair.await_everywhere("GET forced", "1")
         self.assertFalse(pair.redis_status("A")["witness"]["forced"])
 
-    def test_empty_peer_makes_force_unnecessary(self):
+    def test_empty_peer_waits_for_the_witness(self):
         self.lose_b_and_the_witness()
         self.pair.perform(blocks_of("two-hosts", "A node is gone for good")[1])
+        hosts.wait_for("A to ask for the witness", lambda: "loss" in self.pair.redis_status("A"), LIMIT_S)
+        self.pair.host("W").run("systemctl start lamppost-kv@W")
         self.pair.await_everywhere("GET session:1", "alice")
 
     def test_backup_is_restored_without_a_change_of_the_witness(self):

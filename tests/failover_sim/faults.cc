@@ -80,6 +80,7 @@ void Faults::Strike() {
       {"hang until the others are down", &Faults::WakeAlone, 2, Weather::kPromised},
       {"full disk", &Faults::FillDisk, 4, Weather::kDisks},
       {"empty or old disk", &Faults::ReplaceDisk, 4, Weather::kDisks},
+      {"empty disk after serving alone", &Faults::LoseSource, 3, Weather::kChaos},
       {"cut", &Faults::Isolate, 9, Weather::kCuts},
       {"one-way cut", &Faults::CutOneWay, 3, Weather::kCuts},
       {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts, Family::kWithoutWitness},
@@ -170,11 +171,24 @@ bool Faults::AwaitSettled() {
   for (const uint64_t limit_ms = run_->now_ms() + kSettleMs; run_->now_ms() < limit_ms; Wait(5)) {
     // The narrowest link carries 250 versions a second. Clients can write as many, so that no catch-up ends.
     if (limit_ms - run_->now_ms() < kSettleMs / 2) cluster_->network.Widen();
+    ActAsOperator();
     const auto has_news = [this](const auto& node) { return node->IsEchoedSince(ends_ms_); };
     if (SettledPrimary() != nullptr && std::ranges::all_of(cluster_->nodes, has_news)) return true;
   }
   run_->Fail("converges", "the nodes are not in sync with one primary");
   return false;
+}
+
+// After a single fault, the other node has every write.
+void Faults::ActAsOperator() {
+  for (const auto& each : cluster_->nodes) {
+    Node* const node = each.get();
+    if (!node->published().asks_for_force) continue;
+    run_->Count("check asks");
+    if (run_->setup.weather != Weather::kChaos || !cluster_->has_lost_disk)
+      run_->Fail("asks", absl::StrCat(NodeId(node->index()), " asks for a force without a reason"));
+    node->Force([node] { return node->published().asks_for_force; });
+  }
 }
 
 // Most durations are near the lease, the timeout, or the limit of promise 4. The ranges are for a timeout of
@@ -521,13 +535,43 @@ uint64_t Faults::FillDisk(Node* victim) {
 uint64_t Faults::ReplaceDisk(Node* victim) {
   const uint64_t duration_ms = Kill(victim);
   if (backups_.empty()) return duration_ms;
-  const bool is_empty = run_->random.Percent(50);
-  victim->ExchangeDisk(is_empty ? std::make_unique<sim::Disk>() : std::move(backups_[victim->index()]));
+  if (run_->random.Percent(50)) {
+    EmptyDisk(victim);
+    return duration_ms;
+  }
+  victim->ExchangeDisk(std::move(backups_[victim->index()]));
   backups_.clear();
-  if (!is_empty && run_->setup.has_witness && run_->setup.weather == Weather::kChaos)
-    run_->EndPromises("old disk");
+  if (run_->setup.has_witness && run_->setup.weather == Weather::kChaos) run_->EndPromises("old disk");
   cluster_->NoteDiskLoss();
   return duration_ms;
+}
+
+void Faults::EmptyDisk(Node* victim) {
+  backups_.clear();
+  victim->ExchangeDisk(std::make_unique<sim::Disk>());
+  const std::string& record = cluster_->witness.RecordAt("W");
+  const VersionVector kept = ReadState(OtherThan(victim)->disk()).value_or(State()).version_vector;
+  cluster_->needs_operator = witnesses_ == 1 && absl::StartsWith(record, NodeId(victim->index())) &&
+                             !absl::StrContains(record, " ") &&
+                             cluster_->history.FindMissing(kept) != nullptr;
+  if (cluster_->needs_operator) run_->Count("event the only named disk is lost with writes");
+  cluster_->NoteDiskLoss();
+}
+
+// The victim serves alone, and loses its disk before or while its peer catches up.
+uint64_t Faults::LoseSource(Node* victim) {
+  Node* const other = OtherThan(victim);
+  const uint64_t down_ms = run_->setup.FailOverMs() + run_->random.Below(2000);
+  const uint64_t loss_ms = down_ms - 20 + run_->random.Below(run_->random.Pick<uint64_t>({200, 1000}));
+  other->Kill();
+  RestartLater(other, down_ms);
+  run_->scheduler.AfterMs(down_ms - 1500, [this] { clients_->BeBusy(600); });
+  run_->scheduler.AfterMs(loss_ms, [this, victim] {
+    if (backups_.empty()) return;
+    victim->Kill();
+    EmptyDisk(victim);
+  });
+  return std::max(down_ms, RestartLater(victim, loss_ms + DrawDurationMs()));
 }
 
 void Faults::CutPath(const Node* opener, const Node* acceptor, uint64_t duration_ms) {
@@ -609,7 +653,10 @@ void Faults::CutWitnessLink(const Node* node, uint64_t duration_ms) {
 uint64_t Faults::StopWitness(Node* victim) {
   const uint64_t duration_ms = DrawDurationMs();
   cluster_->witness.Stop(duration_ms);
-  if (run_->random.Percent(50)) cluster_->witness.LoseDisk();
+  if (run_->random.Percent(50)) {
+    cluster_->witness.LoseDisk();
+    cluster_->needs_operator = false;
+  }
   if (run_->random.Percent(30)) return std::max(duration_ms, HandOver(victim));
   ExpectNoChange();
   ExpectService(nullptr, kHandOverMs);
@@ -736,10 +783,8 @@ void Faults::CutInElection(Node* victim, uint64_t limit_ms) {
 // The operator forces the survivor while the witness is down. The victim returns with an empty disk.
 uint64_t Faults::LoseForGood(Node* victim) {
   if (backups_.empty()) return Kill(victim);
-  backups_.clear();
   victim->Kill();
-  victim->ExchangeDisk(std::make_unique<sim::Disk>());
-  cluster_->NoteDiskLoss();
+  EmptyDisk(victim);
   Node* const survivor = OtherThan(victim);
   const uint64_t force_ms = run_->setup.FailOverMs();
   const uint64_t duration_ms = 3 * force_ms + DrawDurationMs();
@@ -758,6 +803,7 @@ uint64_t Faults::LoseForGood(Node* victim) {
 uint64_t Faults::ChangeWitness(Node* victim) {
   if (std::exchange(is_changing_witness_, true)) return 0;
   if (run_->setup.weather == Weather::kChaos) run_->EndPromises("other witness");
+  cluster_->needs_operator = false;
   const std::string url = absl::StrCat("W", ++witnesses_);
   std::deque<std::string> urls = {url, url};
   if (run_->random.Percent(50)) urls.insert(urls.begin(), 2, "");

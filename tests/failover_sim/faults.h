@@ -50,6 +50,7 @@ class Faults {
   uint64_t WakeAlone(Node* victim);
   uint64_t FillDisk(Node* victim);
   uint64_t ReplaceDisk(Node* victim);
+  uint64_t LoseSource(Node* victim);
   uint64_t Isolate(Node* victim);
   uint64_t CutOneWay(Node* victim);
   uint64_t LeaveMode(Node* victim);
@@ -70,6 +71,8 @@ class Faults {
   void Strike();
   void Wait(uint64_t duration_ms);
   bool AwaitSettled();
+  void ActAsOperator();
+  void EmptyDisk(Node* victim);
   uint64_t DrawDurationMs();
   uint64_t DrawCutMs(uint64_t limit_ms);
   uint64_t DrawLongStepMs();

@@ -85,6 +85,7 @@ sim::MutationTable FailoverMutations() {
       {"reply-before-fsync", {"durable"}},
       {"late-echo-counts", {"serves"}},
       {"busy-peer-is-absent", {"linearizable"}},
+      {"deaf-node-gives-up", {"linearizable"}},
       {"dropped-replica-claims", {"linearizable", "steady"}},
       {"final-eviction", {"linearizable"}},
       {"crash-ends-undo", {"oracle"}},
@@ -103,6 +104,7 @@ sim::MutationTable FailoverMutations() {
       {"candidate-confirms", {"linearizable"}, kWitnessSeeds + 1},
       {"reply-without-claim", {"linearizable"}, kWitnessSeeds + 1},
       {"gives-up-without-claim", {"linearizable"}, kWitnessSeeds + 1},
+      {"loss-goes-unnoticed", {"asks"}, kWitnessSeeds + 1},
   };
   return table;
 }

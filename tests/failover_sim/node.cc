@@ -207,7 +207,10 @@ void Node::HandOver(NodeIndex successor) {
 void Node::Force(std::function<bool()> is_wanted) {
   if (failover_ == nullptr) return;
   failover_inputs_.push_back([this, is_wanted] {
-    if (is_wanted() && failover_->Force().ok()) run_->Count("event a node is forced");
+    if (!is_wanted() || !failover_->Force().ok()) return;
+    run_->Log("the operator forces ", NodeId(index_));
+    run_->Count("event a node is forced");
+    cluster_->needs_operator = false;
   });
   Wake(0);
 }
@@ -361,10 +364,23 @@ void Node::BeginGroup() {
   });
 }
 
+// The writes of a run are too small for a long undo. So the node gets no room for a while, and runs its
+// groups without progress.
+bool Node::IsUndoStalled() {
+  const Setup& setup = run_->setup;
+  if (!setup.has_long_undos || !replica_->IsUndoing()) return false;
+  if (!undo_resumes_ms_) {
+    run_->Count("event an undo outlasts the wait");
+    undo_resumes_ms_ = run_->now_ms() + setup.wait_ms + setup.timeout_max_ms;
+  }
+  return run_->now_ms() < *undo_resumes_ms_;
+}
+
 // The numbers are those of the rows of RawNode::ReportFreeSpace.
 void Node::ReportFreeSpace() {
   constexpr uint64_t kReserveBytes = 64;
-  const uint64_t bytes = !full_disk_                                ? UINT64_MAX
+  const uint64_t bytes = IsUndoStalled()                            ? 0
+                         : !full_disk_                              ? UINT64_MAX
                          : full_disk_ == Exempt::kDeletionsAndPeers ? kReserveBytes / 2
                          : full_disk_ == Exempt::kDeletions         ? kReserveBytes / 8
                                                                     : 0;
@@ -599,6 +615,9 @@ void Node::Publish(bool has_written) {
   const std::optional<WitnessStatus>& witness = failover_->status().witness;
   published_.is_protected = witness && witness->problem.empty();
   const ElectionState& state = failover_->state();
+  const std::optional<LossStatus>& loss = failover_->status().loss;
+  published_.asks_for_force = loss && loss->node_to_force == NodeId(index_) && state.loss != Loss::kNone &&
+                              state.loss != Loss::kUnknown;
   if (published_.state != state || has_written) CheckWhole();
   if (published_.state == state) return;
   constexpr const char* kRoles[] = {"waiting", "candidate", "voter", "primary", "replica"};
@@ -710,6 +729,8 @@ void Node::CheckDurable(const Call& call) const {
 
 void Node::NoteShown() const {
   if (!run_->setup.has_witness) return;
+  if (cluster_->needs_operator && published_.route.kind == Route::Kind::kExecute)
+    run_->Fail("asks", absl::StrCat(NodeId(index_), " serves without the writes of an emptied disk"));
   cluster_->shown_claims = std::max(cluster_->shown_claims, published_.state.claims);
   const uint64_t confirmed = failover_->clearance().confirmed;
   for (const auto& [origin, counter] : published_.version_vector) {

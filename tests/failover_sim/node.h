@@ -47,6 +47,7 @@ struct Cluster {
   oracle::Oracle oracle;
   oracle::Recorder recorder;
   bool has_lost_disk = false;
+  bool needs_operator = false;  // The witness can tell that acknowledged writes are lost.
   std::set<std::string> evicted_keys;
   VersionVector shown;        // The writes on which replies may have depended.
   uint64_t shown_claims = 0;  // The same for ElectionState::claims.
@@ -69,6 +70,7 @@ struct Published {
   uint64_t unix_ms_max = UINT64_MAX;  // As in ReadClock.
   ElectionState state;
   bool is_protected = false;     // See WitnessStatus::problem.
+  bool asks_for_force = false;   // See LossStatus. A witness that does not answer is no reason.
   VersionVector version_vector;  // Stays when the process ends.
 };
 
@@ -168,6 +170,7 @@ class Node {
   void Enqueue(uint64_t counter, Action apply);
   void Wake(uint64_t delay_us);
   void BeginGroup();
+  bool IsUndoStalled();
   void ReportFreeSpace();
   void ApplyInputs(size_t count);
   // Lets time pass within a step, until `has_ended`.
@@ -259,6 +262,7 @@ class Node {
   uint64_t group_unix_ms_ = 0;
   bool is_blocked_ = false;
   bool has_undone_ = false;
+  std::optional<uint64_t> undo_resumes_ms_;  // See Setup::has_long_undos.
 };
 
 }  // namespace lamppost::kv::failover_sim

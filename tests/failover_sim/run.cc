@@ -24,6 +24,7 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
   if (seed % 5 == 2) DrawEviction(sim::Random(seed + 2), &setup);
   if (seed % 3 == 2) setup.undo_group_bytes = sim::Random(seed + 1).Pick<uint64_t>({1, 3000});
+  setup.has_long_undos = seed % 6 == 5;
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});

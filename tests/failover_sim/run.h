@@ -8,6 +8,7 @@
 // | serves       | 7, and with a cut, a slow link, or a slow or full disk: new connections are served       |
 // | steady       | 8: neither a node's return nor a fault of a replica disturbs the primary                 |
 // | complete     | when all nodes are in sync, also after a cut, the primary has all acknowledged writes    |
+// | asks         | the pair waits for an operator after the loss of the only named disk, and never in vain  |
 // | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
 // | sweep        | no write expires or is collected while it may be undone                                  |
 // | evicts       | only a primary that runs commands evicts, and only keys that the policy allows           |
@@ -101,6 +102,7 @@ struct Setup {
   uint64_t tombstone_retention_ms = 0;
   bool has_short_disks = false;  // A node with a claim gives up its absent peer.
   uint64_t undo_group_bytes = 4u << 20;
+  bool has_long_undos = false;  // An undo of several groups outlasts every timer.
   EvictionOptions eviction;
   uint64_t capacity_bytes = UINT64_MAX;  // See Replica::SetCapacityBytes.
 

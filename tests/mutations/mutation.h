@@ -171,6 +171,8 @@ enum class Mutation {
   kReplyWithoutClaim,
   kGivesUpWithoutClaim,
   kBusyPeerIsAbsent,
+  kDeafNodeGivesUp,
+  kLossGoesUnnoticed,
   kDroppedReplicaClaims,
   kFinalEviction,
   kCrashEndsUndo,

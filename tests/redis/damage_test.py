@@ -150,6 +150,10 @@ class DamageTest(ServerTest):
         node.cut_power()
         node.data.rename(node.folder / "moved")
         node.start()
+        wait_for("the pair to serve or to ask", lambda: node.roles().primary or
+                 all("loss" in each.redis_status() for each in (node, peer)))
+        if not node.roles().primary:
+            peer.cli("hand-over", "--force", "--yes", peer.id)
         wait_until_in_sync(node, peer)
         wait_until_converged([node, peer])
         return [line for line in doubtful if line not in deletions]

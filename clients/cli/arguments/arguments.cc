@@ -59,8 +59,8 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       ->required();
   CLI::Option* force = hand_over->add_flag_callback(
       "--force", [arguments] { arguments->force = client::Force::kYes; },
-      "Let NODE serve alone without the consent of its witness, because the other node is gone for good; "
-      "writes that only the other node has are lost");
+      "Let NODE serve although it may lack writes, because the other node or its disk is gone for good; "
+      "writes that only the other node had are lost");
   hand_over
       ->add_flag_callback(
           "--yes", [arguments] { arguments->confirmation = Confirmation::kGiven; },

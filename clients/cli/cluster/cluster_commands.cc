@@ -650,15 +650,18 @@ absl::StatusOr<Survivor> FindSurvivor(Context* context, const std::string& node_
   return Survivor{*entry, result.response};
 }
 
-// The survivor cannot tell a cut from a lost peer, but this command may reach both sides of the cut.
+// The survivor cannot tell a cut from a lost peer, but this command may reach both sides of the cut. After a
+// loss, the peer may run, as long as it waits, too.
 absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& survivor) {
-  if (survivor.redis().witness().url().empty()) return absl::OkStatus();  // The node rejects the force.
+  if (survivor.redis().mode() != kv::v1::REDIS_MODE_PRIMARY)
+    return absl::OkStatus();  // It rejects the force.
   for (const kv::v1::PeerStatus& peer : survivor.peers()) {
     const absl::StatusOr<Address> address = ParseAddress(peer.address());
     if (!address.ok()) continue;
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
     if (!IsAnswerOfPeer(result, survivor, peer)) continue;
+    if (survivor.redis().has_loss() && result.response.redis().has_loss()) continue;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
         absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still answers at ",
@@ -670,6 +673,12 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
 
 std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   const std::string node_id = Printable(survivor.node_id());
+  if (survivor.redis().has_loss()) {
+    return absl::StrCat("Forcing ", node_id,
+                        " to serve accepts a loss: ", Printable(survivor.redis().loss().description()),
+                        ".\nIf the lost store turns up later, do not start a node with it; 'lamppost rescue' "
+                        "finds the writes that only it has.\n");
+  }
   std::string warning = absl::StrCat(
       "Forcing ", node_id,
       " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "

@@ -152,6 +152,7 @@ class FindingSearch {
   explicit FindingSearch(const ClusterPicture* cluster) : cluster_(*cluster) {}
 
   std::vector<Verdict::Finding> Run() && {
+    ForEachAnswer(&FindingSearch::FindLoss);
     ForEachAnswer(&FindingSearch::FindImpairment);
     ForEachAnswer(&FindingSearch::FindTooManyMembers);
     FindRejections();
@@ -187,6 +188,12 @@ class FindingSearch {
   void Add(Verdict::Finding finding) {
     if (std::ranges::count(findings_, finding.text, &Verdict::Finding::text) == 0)
       findings_.push_back(std::move(finding));
+  }
+
+  void FindLoss(const kv::v1::StatusResponse& status) {
+    if (!status.redis().has_loss()) return;
+    Add({status.redis().loss().description(),
+         "A force accepts the loss. First read 'A disk is lost with writes' in docs/two-hosts.md."});
   }
 
   void FindImpairment(const kv::v1::StatusResponse& status) {
@@ -445,6 +452,12 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
     return WithVerb(asked, "does not serve", "do not serve");
   }
   if (serving.empty()) {
+    for (const kv::v1::StatusResponse* status : cluster.answers()) {
+      if (!status->redis().has_loss()) continue;
+      return absl::StrCat(WithVerb(waiting, "waits", "wait"),
+                          " for what is missing, or for 'lamppost hand-over --force ",
+                          status->redis().loss().node_to_force(), "'");
+    }
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
     return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);
   }

@@ -128,6 +128,14 @@ TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
   EXPECT_EQ(alone(""), start + ".");
 }
 
+TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
+  const std::string waiting =
+      "state: NODE_STATE_JOINING" + Redis("loss { description: 'A has lost its store' node_to_force: 'B' }");
+  EXPECT_EQ(Sentence({Answer('A', "B", waiting), Answer('B', "A", waiting)}),
+            "Not served: A has lost its store; A and B wait for what is missing, or for "
+            "'lamppost hand-over --force B'.");
+}
+
 TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
   const auto first_finding = [](const std::vector<NodeStatus>& nodes) {
     const Verdict verdict = JudgeCluster(nodes);

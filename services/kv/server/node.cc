@@ -152,6 +152,9 @@ void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus
   redis->set_primaries_met(status.primaries_met);
   redis->set_undone_keys(status.undone_keys);
   if (status.witness) FillWitness(*status.witness, redis->mutable_witness());
+  if (!status.loss) return;
+  redis->mutable_loss()->set_description(status.loss->description);
+  redis->mutable_loss()->set_node_to_force(status.loss->node_to_force);
 }
 
 }  // namespace

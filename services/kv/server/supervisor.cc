@@ -337,7 +337,8 @@ bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
   if (closing == Closing::kForGood && lacking_peer_) {
     message =
         "keeps its damaged store and does not serve, because its peer may lack acknowledged Redis writes; "
-        "stop the node, run these commands, move the data directory away, and start the node";
+        "stop the node, run these commands, move the data directory away, start the node, and follow "
+        "'lamppost health'";
     const std::string at_peer = CommandAt(settings_, *lacking_peer_);
     commands = absl::StrCat(RescueCommand(at_peer + " rescue", settings_.data_directory), " && ", at_peer,
                             " load rescued.jsonl");

@@ -4,6 +4,27 @@
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
+namespace {
+
+enum EpochFlag : uint64_t { kForced = 1, kNewStore = 2, kLacksWritesOfPeer = 4, kLacksRestOfSync = 8 };
+
+uint64_t FlagsOf(const EpochRecord& record) {
+  uint64_t flags = 0;
+  if (record.is_forced) flags |= kForced;
+  if (record.is_store_new) flags |= kNewStore;
+  if (record.loss == Loss::kWritesOfPeer) flags |= kLacksWritesOfPeer;
+  if (record.loss == Loss::kRestOfSync) flags |= kLacksRestOfSync;
+  return flags;
+}
+
+void SetFlags(uint64_t flags, EpochRecord* record) {
+  record->is_forced = (flags & kForced) != 0;
+  record->is_store_new = (flags & kNewStore) != 0;
+  if ((flags & kLacksWritesOfPeer) != 0) record->loss = Loss::kWritesOfPeer;
+  if ((flags & kLacksRestOfSync) != 0) record->loss = Loss::kRestOfSync;
+}
+
+}  // namespace
 
 std::string EncodeEpochRecord(const EpochRecord& record) {
   std::string out;
@@ -16,7 +37,7 @@ std::string EncodeEpochRecord(const EpochRecord& record) {
   PutString(record.witness_url, &out);
   PutVarint(record.store, &out);
   PutVarint(record.durability == Durability::kSync, &out);
-  PutVarint(record.is_forced, &out);
+  PutVarint(FlagsOf(record), &out);
   PutVarint(record.primary_timeout_ms, &out);
   PutOrigin(record.writer, &out);
   PutVersionVector(record.accepted_parts, &out);
@@ -37,7 +58,7 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.witness_url = std::string(decoder.StringView());
   record.store = decoder.Varint();
   record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
-  record.is_forced = decoder.Varint() != 0;
+  SetFlags(decoder.Varint(), &record);
   record.primary_timeout_ms = decoder.Varint();
   record.writer = decoder.GetOrigin();
   record.accepted_parts = GetVersionVector(&decoder);

@@ -15,10 +15,12 @@
 namespace lamppost::kv {
 
 struct EpochRecord {
-  // These three as in ElectionState.
+  // These four as in ElectionState.
   uint64_t fence = 1;
   uint64_t claims = 0;
   Epoch epoch;
+  bool is_store_new = false;
+  Loss loss = Loss::kNone;  // For which the node waits, whichever node has found it. Never kUnknown.
   // These two as in WitnessState.
   std::string witness_url;
   uint64_t store = 0;
@@ -27,7 +29,8 @@ struct EpochRecord {
   // That of the node's latest primary. It bounds a lease that the node has given before its restart.
   uint64_t primary_timeout_ms = 0;
   Origin writer;  // Of the writes in the undo log.
-  // The parts of unfinished catch-ups that the node had while it was in sync, as in DataState::received.
+  // The parts of unfinished catch-ups that count as data, as in DataState::received. The node has served or
+  // has been in sync with them, or they come from a snapshot.
   VersionVector accepted_parts;
 
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
@@ -35,7 +38,7 @@ struct EpochRecord {
 
 // REQUIRES: the writer has a node id.
 std::string EncodeEpochRecord(const EpochRecord& record);
-// Returns the default if the store has none. DATA_LOSS: the record is damaged.
+// Returns the default, which has no writer, if the store has none. DATA_LOSS: the record is damaged.
 absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store);
 
 }  // namespace lamppost::kv

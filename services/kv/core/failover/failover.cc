@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/failover/loss.h"
 #include "services/kv/core/store/record.h"
 
 namespace lamppost::kv {
@@ -16,6 +17,8 @@ namespace {
 // Of two primaries, the one with the lower id yields only if it has been behind for this long. By then, the
 // other one no longer considers it close.
 constexpr uint64_t kFarBehindMs = 1200;
+// How long clients wait for an undo, before they get errors.
+constexpr uint64_t kUndoWaitMs = 1000;
 
 // Nodes that differ in either number exchange no writes. So a node gets none of the unconfirmed writes of its
 // peer after it has served alone, whichever elections that peer has begun meanwhile.
@@ -34,8 +37,8 @@ bool VotesFor(const Contact& peer, const Origin& candidate) {
 // A candidate collects the writes of its voter, so its rank only makes an election short.
 auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& other) {
   const bool is_successor = own.successor == node.node_id || other.successor == node.node_id;
-  return std::make_tuple(own.MayStand(), is_successor, own.is_in_sync, own.service_level,
-                         own.epoch.Includes(node) ? own.epoch.number : 0);
+  return std::make_tuple(own.MayStand(), own.loss == Loss::kNone, is_successor, own.is_in_sync,
+                         own.service_level, own.epoch.Includes(node) ? own.epoch.number : 0);
 }
 
 }  // namespace
@@ -45,11 +48,18 @@ Failover::Failover(const FailoverOptions& options, Replica* replica, EpochRecord
       replica_(replica),
       detector_(&options_, replica),
       report_(&options_, replica, &detector_),
-      record_(std::move(record)) {
+      record_(std::move(record)),
+      pending_loss_(record_.loss) {
+  if (record_.writer.node_id.empty()) {
+    record_.writer.node_id = replica->options().node_id;
+    // A store replaces a damaged one only after the peer has vouched that it has all acknowledged writes.
+    record_.is_store_new = !replica->options().replaces_store;
+    record_.accepted_parts = replica->UnfinishedParts();
+  }
   state_.epoch = record_.epoch;
   state_.fence = record_.fence;
   state_.claims = record_.claims;
-  if (record_.writer.node_id.empty()) record_.writer.node_id = replica->options().node_id;
+  state_.is_store_new = record_.is_store_new;
   // The previous process may have given a lease just before it ended, unless it had no primary but itself.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replica->options().node_id;
@@ -121,20 +131,21 @@ absl::Status Failover::HandOver(const std::string& node_id) {
 }
 
 absl::Status Failover::Force() {
-  if (!witness_) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                     "cannot force the node to serve: it has no witness, so only --redis-wait holds it back");
-  }
-  if (detector_.peer() != nullptr || detector_.IsPeerBusy()) {
+  const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy();
+  const bool has_loss = pending_loss_ != Loss::kNone;
+  if (is_peer_live && !(has_loss && IsNodeToForce(replica_->me(), state_, detector_.latest()))) {
     const std::string& node_id = detector_.latest().sender.node_id;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
         absl::StrCat("cannot force the node to serve alone: ", node_id.empty() ? "its peer" : node_id,
-                     " still answers; wait until both are in sync, or stop that node for good"));
+                     has_loss ? " has the data that is left; force that node"
+                              : " still answers; wait until both are in sync, or stop that node for good"));
   }
-  if (absl::Status status = CheckReady(replica_->readiness()); !status.ok()) return status;
-  witness_->set_forced(true);
-  return absl::OkStatus();
+  const bool is_receiving = is_peer_live && replica_->members().CanCompletePartiallySynced();
+  const absl::Status status = CheckReady(is_receiving ? Readiness::kFilling : replica_->readiness());
+  // Without a witness, a force lasts only until the next claim.
+  record_.is_forced |= status.ok() && (witness_ || !has_claim_);
+  return status;
 }
 
 // The step.
@@ -146,12 +157,14 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   // timeout would never be replaced, but the replica would close its connections each time.
   detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
   state_.service_level = service_level;
+  UpdateLoss();
   if (replica_->IsIncarnationDecided()) Decide();
   UpdateInSync();
   // After the role's decisions. So a node that has just begun to follow ignores a late grant.
   PursueClaim();
   UpdateInSync();
   AcceptOrphanedParts();
+  if (MayServe() || HasInSyncPeer()) state_.is_store_new = false;
   ConfigureReplica();
   replica_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
@@ -198,6 +211,28 @@ void Failover::ConfigureReplica() {
     replica_->SetFollowerState(
         i, primary() == nullptr ? FollowerState::kOut : primary()->in_sync_set.StateOf(peers[i].origin()));
   }
+}
+
+// Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
+// result of this function, so a new store never acts on news from before its own start.
+void Failover::UpdateLoss() {
+  state_.loss = FindOwnLoss();
+  const Heartbeat& peer = detector_.latest();
+  if (state_.loss != Loss::kNone || record_.is_forced) {
+    pending_loss_ = state_.loss;
+  } else if (peer.boot_id != 0) {
+    pending_loss_ = state_.is_store_new ? peer.state.loss : Loss::kNone;
+  }
+  record_.loss = pending_loss_ == Loss::kUnknown ? Loss::kNone : pending_loss_;
+}
+
+// A node that serves has already shown its data, and goes on. But a node shows nothing during a full Sync,
+// even as the primary.
+Loss Failover::FindOwnLoss() const {
+  if (record_.is_forced) return Loss::kNone;
+  if (replica_->HasOrphanedFullSync()) return Loss::kRestOfSync;
+  if (MayServe() || !detector_.latest().state.is_store_new) return Loss::kNone;
+  return FindLossBesideNewStore({*replica_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
 }
 
 // A peer that has just started does not know yet whether its disk is the one that was in sync, so its claims
@@ -270,7 +305,7 @@ void Failover::StepAs(Waiting*) {
   const Contact* const peer = detector_.peer();
   if (HasRole(peer, Role::kPrimary)) return Follow(*peer, /*is_new=*/true);
   if (HasRole(peer, Role::kCandidate)) return Become<Voter>(peer->origin());
-  if (peer == nullptr || !state_.MayStand() || !HasBetterRankThan(*peer)) return;
+  if (peer == nullptr || !MayStand() || !HasBetterRankThan(*peer)) return;
   Become<Candidate>(replica_->me());
   RaiseFence(NextNumber(), state_.claims);
 }
@@ -291,7 +326,7 @@ void Failover::StepAs(Candidate* candidate) {
   const Origin self = replica_->me();
   const bool gives_way =
       HasRole(peer, Role::kPrimary) || (HasRole(peer, Role::kCandidate) && peer->node_id() < self.node_id);
-  if (peer == nullptr || gives_way || !state_.MayStand() || state_.leader != self) return Become<Waiting>({});
+  if (peer == nullptr || gives_way || !MayStand() || state_.leader != self) return Become<Waiting>({});
   if (!VotesFor(*peer, self) || ReplicaFenceOf(peer->state()) != ReplicaFenceOf(state_)) return;
   if (!candidate->writes_of_voter) candidate->writes_of_voter = peer->latest.version_vector;
   if (candidate->writes_of_voter->IsCoveredBy(replica_->version_vector())) {
@@ -338,9 +373,15 @@ void Failover::StepAs(Primary* primary) {
     is_admitted_ = false;
     return BecomeWaiting("it has started a new incarnation");
   }
+  if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) {
+    is_admitted_ = false;
+    return BecomeWaiting("it lacks writes that its peer has lost");
+  }
+  using enum InSyncSet::Rejoin;
   const bool needs_replica = !MayServe() && route_.kind != Route::Kind::kExecute;
-  const std::string why = primary->in_sync_set.Update(needs_replica ? InSyncSet::Rejoin::kAtOnce
-                                                                    : InSyncSet::Rejoin::kAfterDelay);
+  const std::string why = primary->in_sync_set.Update(pending_loss_ == Loss::kUnknown ? kNever
+                                                      : needs_replica                 ? kAtOnce
+                                                                                      : kAfterDelay);
   if (MayBeReplaced(*primary)) {
     is_admitted_ = false;
     return BecomeWaiting(absl::StrCat("it has stood still, and ", why));
@@ -440,6 +481,7 @@ void Failover::ContinueResignation(Primary* primary) {
 
 void Failover::PursueClaim() {
   const bool had_claim = has_claim_;
+  if (HasInSyncPeer()) record_.is_forced = false;
   if (witness_) {
     AskWitness(ChooseAim());
   } else {
@@ -457,7 +499,7 @@ void Failover::PursueClaim() {
 // | is the primary, and its peer is in sync       | releases                                        |
 // | gives a lease, or has a third member          | watches                                         |
 // | is the primary                                | claims, unless its peer is about to get in sync |
-// | undoes writes                                 | watches                                         |
+// | was deaf, or knows of a loss                  | watches                                         |
 // | stops or lacks data, or its peer is only busy | watches                                         |
 // | has given a lease that may still last         | watches                                         |
 // | is a dropped replica                          | claims, unless it has only just returned        |
@@ -474,7 +516,7 @@ Failover::Aim Failover::ChooseAim() const {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
-  if (replica_->IsUndoing()) return Aim::kWatch;
+  if (detector_.WasDeaf() || record_.loss != Loss::kNone) return Aim::kWatch;
   if (!state_.MayStand() || !replica_->IsIncarnationDecided() || detector_.IsPeerBusy()) return Aim::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
   if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())
@@ -489,15 +531,14 @@ Failover::Aim Failover::ChooseAim() const {
 // A claim at the witness locks the peer out. So a node begins no attempt while it stops or lacks data, or
 // while it may have half of a transaction.
 void Failover::AskWitness(Aim aim) {
-  if (HasInSyncPeer()) witness_->set_forced(false);
+  witness_->set_forced(record_.is_forced);
   const bool goes_on = primary() != nullptr && aim_ == Aim::kClaim;
-  const bool may_begin = state_.MayStand() && (HasWholeTransactions() || witness_->is_forced());
+  const bool may_begin = state_.MayStand() && (HasWholeTransactions() || record_.is_forced);
   aim_ = aim == Aim::kClaim && !goes_on && !may_begin ? Aim::kWatch : aim;
   if (std::string warning = witness_->Step(aim_); !warning.empty())
     report_.Log(std::move(warning), Severity::kWarning);
   has_claim_ = witness_->has_claim();
   state_.witness.incarnation = witness_->state().incarnation;
-  record_.is_forced = witness_->is_forced();
 }
 
 // Suppose that A is cut off, while B has the witness's claim and extends a hash. If A gave B up, it would
@@ -510,24 +551,24 @@ Authority Failover::authority() const {
 // Nothing stops two timers from granting a claim. So the first row that applies decides:
 //
 // | the node                                 | gets its claim                                              |
-// | is the primary, or has no peer           | at once                                                     |
+// | is the primary or forced, or has no peer | at once                                                     |
 // | reaches its peer, and lacks the vote     | never                                                       |
 // | is in sync                               | at once                                                     |
 // | has the vote                             | after wait_ms, if it is too full or slow to get the writes  |
-// | has a peer that answers Syncs            | not in the first timeout, because a heartbeat is on its way |
+// | has a peer that begins to answer Syncs   | not in the first timeout, because a heartbeat is on its way |
 // | has served alone, and has then restarted | at once                                                     |
-// | may lack acknowledged writes             | after wait_ms                                               |
+// | may lack acknowledged writes             | once it has listened for its peer for wait_ms               |
 bool Failover::DoesTimerGrantClaim() const {
-  if (primary() != nullptr || replica_->member_count() == 1) return true;
+  if (primary() != nullptr || record_.is_forced || replica_->member_count() == 1) return true;
   const Contact* const peer = detector_.peer();
   if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replica_->me()))) return false;
   if (state_.is_in_sync) return true;
-  const uint64_t waited_ms =
-      detector_.running_ms() - std::max(leaderless_since_ms_, detector_.busy_ms().value_or(0));
-  if (peer != nullptr) return state_.service_level != ServiceLevel::kNormal && waited_ms >= options_.wait_ms;
-  const auto is_answering = [this](const Peer& peer) { return replica_->members().IsAnswering(peer); };
-  if (waited_ms < detector_.timeout_ms() && absl::c_any_of(replica_->peers(), is_answering)) return false;
-  return HasServedAloneLast() || waited_ms >= options_.wait_ms;
+  const auto has_waited_since = [this](uint64_t since_ms) {
+    since_ms = std::max({since_ms, leaderless_since_ms_, detector_.able_since_ms()});
+    return detector_.running_ms() - since_ms >= options_.wait_ms;
+  };
+  if (peer != nullptr) return state_.service_level != ServiceLevel::kNormal && has_waited_since(0);
+  return !detector_.IsPeerArriving() && (HasServedAloneLast() || has_waited_since(detector_.reached_ms()));
 }
 
 bool Failover::HasServedAloneLast() const {
@@ -546,11 +587,10 @@ bool Failover::HasWholeTransactions() const {
 // Suppose that a primary loses its disk in the middle of this node's catch-up. No node can complete that
 // catch-up. Once this node is in sync again, the parts belong to the data, and must not bar its later claims.
 void Failover::AcceptOrphanedParts() {
-  const VersionVector& received = replica_->data_state().received;
-  if (!state_.is_in_sync || received.IsCoveredBy(replica_->version_vector())) return;
-  for (const auto& [origin, counter] : received) {
-    const bool is_orphaned = origin != detector_.latest().sender && !replica_->HasWholeEvents(origin);
-    if (is_orphaned) record_.accepted_parts.Raise(origin, counter);
+  if (!state_.is_in_sync) return;
+  if (MayServe() || HasInSyncPeer()) replica_->AbandonOrphanedFullSync();
+  for (const auto& [origin, counter] : replica_->UnfinishedParts()) {
+    if (origin != detector_.latest().sender) record_.accepted_parts.Raise(origin, counter);
   }
 }
 
@@ -558,8 +598,11 @@ void Failover::ServeAlone() {
   const bool is_primary = primary() != nullptr;
   RaiseFence(is_primary ? state_.fence : NextNumber(), state_.claims + 1);
   replica_->Confirm(UINT64_MAX);
+  record_.accepted_parts.RaiseAll(replica_->UnfinishedParts());
   if (is_primary) {
     ConfirmWrites();
+  } else if (record_.is_forced) {
+    BecomePrimary("an operator has forced it");
   } else if (state_.role == Role::kReplica) {
     BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but has no claim"));
   } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replica_->member_count() == 1) {
@@ -576,6 +619,7 @@ void Failover::ServeAlone() {
   } else if (witness_) {
     report_.Say("serves alone, because the witness has granted its claim");
   }
+  record_.is_forced &= witness_.has_value();
 }
 
 // Transitions.
@@ -637,15 +681,23 @@ Clearance Failover::clearance() const {
   return clearance;
 }
 
+// Clients get errors if no timer will end their wait, or if an undo takes long. The groups of an undo are
+// long steps, so it does not use the running time.
+bool Failover::MustRefuse() const {
+  if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
+  return (witness_ || detector_.HasTooManyMembers() || pending_loss_ != Loss::kNone) &&
+         detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
+}
+
 // A primary that has just lost its peer keeps its connections, because a claim takes only a moment. A new one
 // runs no command before it may serve, so no two nodes ever have unconfirmed writes that the other lacks.
-// Clients get errors only if no timer will end their wait.
 void Failover::UpdateRoute() {
   const Contact* const peer = detector_.peer();
   const bool follows = state_.role == Role::kReplica;
   if (follows || MayServe()) served_ms_ = detector_.running_ms();
-  const bool refuses = (witness_ || detector_.HasTooManyMembers()) &&
-                       detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
+  undo_began_ms_ =
+      replica_->IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_)) : std::nullopt;
+  const bool refuses = MustRefuse();
   const Route::Kind before = route_.kind;
   if (follows) {
     route_.kind = Route::Kind::kTunnel;
@@ -670,7 +722,7 @@ void Failover::UpdateReport() {
   const bool has_primary = is_serving || state_.role == Role::kReplica;
   const bool refuses = route_.kind == Route::Kind::kRefuse;
   const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
-                               state_.MayStand() && !detector_.HasTooManyMembers();
+                               MayStand() && !detector_.WasDeaf();
   report_.Update({.state = state_,
                   .witness = witness_ ? &*witness_ : nullptr,
                   .has_primary = has_primary,
@@ -678,6 +730,7 @@ void Failover::UpdateReport() {
                   .has_in_sync_peer = HasInSyncPeer(),
                   .has_whole_transactions = !refuses || HasWholeTransactions(),
                   .refuses = refuses,
+                  .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0});
 }
 
@@ -686,6 +739,7 @@ void Failover::WriteTo(Output* output) {
   record_.fence = state_.fence;
   record_.claims = state_.claims;
   record_.epoch = state_.epoch;
+  record_.is_store_new = state_.is_store_new;
   record_.witness_url = state_.witness.url;
   record_.store = state_.witness.store;
   record_.durability = replica_->options().durability;
@@ -720,7 +774,8 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
             .timeout_ms = options_.timeout_ms,
             .state = state_,
             .version_vector = replica_->confirmable(),
-            .partial_writes = replica_->PartiallySyncedOf(replica_->peers()[*index].node_id())}};
+            .partial_writes = replica_->PartiallySyncedOf(replica_->peers()[*index].node_id()),
+            .accepted_parts = record_.accepted_parts}};
   AddEcho(&sent_->heartbeat);
   return sent_;
 }

@@ -11,6 +11,8 @@
 // | any other | Primary   | it gets a claim                                                     |
 // | any other | Waiting   | it loses its peer or hands over, or the peer has served without it  |
 //
+// While a loss is pending (loss.h), the node neither stands for election nor takes a replica.
+//
 // RawNode runs this state machine in the groups of the replica. A Redis command may run only while the route
 // version of its connection is that of the published route. Its proposal must be `is_undoable`.
 //
@@ -55,9 +57,10 @@ class Failover {
   // Asks this node, the primary, to hand over. status() shows the result. Succeeds without an effect if the
   // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
   absl::Status HandOver(const std::string& node_id);
-  // Lets this node serve alone whatever the witness says, also after restarts, until a peer is in sync.
-  // Writes that only the peer has are missing then. FAILED_PRECONDITION: REDIS_MODE_MISMATCH (there is no
-  // witness), MEMBER_IS_LIVE (the peer answers). Errors of CheckReady.
+  // Accepts a pending loss, and lets this node serve alone. Writes that only the peer has or had are missing
+  // then. With a witness, this holds whatever the record says, also after restarts, until a peer is in sync.
+  // FAILED_PRECONDITION (MEMBER_IS_LIVE): the peer answers, and this is not the node to force after a loss.
+  // Errors of CheckReady, also while the node still receives writes that the peer has.
   absl::Status Force();
   // Some node has opened a link to this one.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
@@ -131,6 +134,8 @@ class Failover {
   bool HasFreshEcho(const Contact& contact) const;
   void UpdateInSync();
   void ConfigureReplica();
+  void UpdateLoss();
+  Loss FindOwnLoss() const;
   void Decide();
   void SettleUnconfirmed(const Contact& peer);
   bool MustUndo(const Contact& peer) const;
@@ -143,6 +148,7 @@ class Failover {
   void StepAs(Primary* primary);
   void StepAs(Follower* follower);
 
+  bool MayStand() const { return state_.MayStand() && pending_loss_ == Loss::kNone; }
   bool HasBetterRankThan(const Contact& peer) const;
   void Follow(const Contact& peer, bool is_new);
   bool MayBeReplaced(const Primary& primary);
@@ -175,6 +181,7 @@ class Failover {
   // Whether this node is the primary, and has a claim or an in-sync replica.
   bool MayServe() const { return primary() != nullptr && (has_claim_ || HasInSyncPeer()); }
   bool AwaitsRelease() const { return witness_ && witness_->AwaitsRelease(); }
+  bool MustRefuse() const;
   void UpdateRoute();
   void UpdateReport();
   void AddEcho(Heartbeat* heartbeat);
@@ -196,12 +203,14 @@ class Failover {
   bool has_claim_ = false;    // Only with Aim::kClaim, and then the node is the primary. It is never stored.
   bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
   bool has_stopped_ = false;
+  Loss pending_loss_;  // That of this store. A new store also waits for that of its peer.
 
   uint64_t stepped_ms_ = 0;  // The latest Step.
   uint64_t alive_ms_ = 0;    // The same, or the latest KeepAlive without a long pause before it.
   // The end of a long pause, until the node knows that it is still in sync.
   std::optional<uint64_t> woke_ms_;
   std::optional<uint64_t> new_link_ms_;
+  std::optional<uint64_t> undo_began_ms_;
   // These three are running times.
   uint64_t leaderless_since_ms_ = 0;
   std::optional<uint64_t> lease_given_ms_;

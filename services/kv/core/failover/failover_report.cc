@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "services/kv/core/failover/loss.h"
 
 namespace lamppost::kv {
 namespace {
@@ -63,6 +64,7 @@ void FailoverReport::Update(const Situation& situation) {
   status_.in_sync = NodeIdsOf(state.epoch.in_sync);
   status_.is_ready |= situation.is_ready;
   UpdateWitness(situation);
+  status_.loss = DescribeLoss(situation);
   if (!situation.refuses && situation.waits_for_timer_ms < detector_.timeout_ms()) return;
   std::string line = situation.refuses ? WhyRefuses(situation) : WhyClientsWait();
   if (line != status_.detail) Say(std::move(line), Severity::kWarning);
@@ -92,8 +94,49 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   Log(absl::StrCat("the loss of a node could stop the service: ", problem), Severity::kWarning);
 }
 
+// Two new stores need no operator while they wait for the witness. While the peer is not reached, the
+// operator can only force this node.
+std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situation) const {
+  const bool are_both_new = situation.state.is_store_new && detector_.latest().state.is_store_new;
+  if (!situation.refuses || situation.loss == Loss::kNone ||
+      (are_both_new && situation.loss == Loss::kUnknown))
+    return std::nullopt;
+  const std::string& self = replica_.options().node_id;
+  const std::optional<PeerIndex> index = detector_.OnlyPeer();
+  const std::string peer = index ? replica_.peers()[*index].node_id() : "the other node";
+  const Contact* const contact = detector_.peer();
+  const bool is_survivor = contact == nullptr
+                               ? !situation.state.is_store_new || situation.state.loss != Loss::kNone
+                               : IsNodeToForce(replica_.me(), situation.state, contact->latest);
+  const std::string& survivor = is_survivor ? self : peer;
+  const std::string& lost = is_survivor ? peer : self;
+  std::string description;
+  if (situation.loss == Loss::kUnknown) {
+    description = absl::StrCat(lost, " has a new store, and only the witness can tell whether ", survivor,
+                               " has all writes of the old one, but ", survivor, " gets no answer from it");
+  } else if (are_both_new) {
+    description = "both nodes have lost their stores, and the new ones lack acknowledged writes";
+  } else if (situation.loss == Loss::kWritesOfPeer) {
+    description = absl::StrCat(lost, " has lost its store, and with it the writes that it has acknowledged ",
+                               "without ", survivor, ", so ids can repeat");
+  } else {
+    description = absl::StrCat(lost, " has lost its store while ", survivor, " was copying from it, so ",
+                               survivor, " has a mix of old and new data, and parts of transactions");
+  }
+  return LossStatus{std::move(description), contact == nullptr ? self : survivor};
+}
+
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (detector_.HasTooManyMembers()) return absl::StrCat("may not serve Redis clients: ", kTooManyMembers);
+  if (replica_.IsUndoing())
+    return "may not serve Redis clients until it has undone its unacknowledged writes";
+  if (status_.loss) {
+    return absl::StrCat("may not serve Redis clients: ", status_.loss->description, "; bring ",
+                        situation.loss == Loss::kUnknown ? "the witness" : "that store",
+                        " back, or accept the loss with 'lamppost hand-over --force ",
+                        status_.loss->node_to_force, "'");
+  }
+  if (situation.witness == nullptr) return WhyClientsWait();
   std::string why = situation.witness->WhyNoClaim();
   if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
   if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";

@@ -5,6 +5,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_REPORT_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -31,6 +32,7 @@ class FailoverReport {
     bool has_in_sync_peer;
     bool has_whole_transactions;
     bool refuses;                 // See Route::Kind::kRefuse.
+    Loss loss;                    // For which the node waits, whichever node has found it.
     uint64_t waits_for_timer_ms;  // How long the node has been without a primary and a witness; otherwise 0.
   };
 
@@ -52,6 +54,7 @@ class FailoverReport {
 
  private:
   void UpdateWitness(const Situation& situation);
+  std::optional<LossStatus> DescribeLoss(const Situation& situation) const;
   std::string WhyRefuses(const Situation& situation) const;
   std::string WhyClientsWait() const;
 

@@ -7,7 +7,9 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
+#include "services/common/error.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
@@ -106,6 +108,24 @@ class FailoverTest : public ::testing::Test {
     proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "unconfirmed"}}});
     proposal.is_undoable = true;
     cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+  }
+
+  // Lets A begin an undo that its full disk stalls.
+  void StallUndo() {
+    WriteAsPrimary();
+    Proposal proposal;
+    proposal.operations.push_back({"y", action::Put{{Value::Kind::kText, "unconfirmed"}}});
+    proposal.is_undoable = true;
+    cluster_.Run(kA, [&](Replica* replica) {
+      replica->Propose(proposal);
+      replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kNothing);
+    });
+    cluster_.Advance(kTimes.heartbeat_ms());
+    Step(ClaimOf(OriginOf(kB)));
+    ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+  }
+  void ResumeUndo() {
+    cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
   }
 
   Heartbeat HeartbeatOfB(const ElectionState& state) const {
@@ -223,23 +243,181 @@ TEST_F(FailoverTest, ClaimOfTheInSyncReplicaUndoesTheUnconfirmedWrite) {
 
 // Suppose that B restarts. Without a witness, it would wait for the vote of a peer that it hears.
 TEST_F(FailoverTest, NodeIsSilentWhileAFullDiskStallsItsUndo) {
-  WriteAsPrimary();
-  Proposal proposal;
-  proposal.operations.push_back({"y", action::Put{{Value::Kind::kText, "unconfirmed"}}});
-  proposal.is_undoable = true;
-  cluster_.Run(kA, [&](Replica* replica) {
-    replica->Propose(proposal);
-    replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kNothing);
-  });
-  cluster_.Advance(kTimes.heartbeat_ms());
-  Step(ClaimOf(OriginOf(kB)));
-  ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+  StallUndo();
   EXPECT_FALSE(a_->TakeHeartbeat());
 
-  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  ResumeUndo();
   cluster_.Advance(kTimes.heartbeat_ms());
   Step(ClaimOf(OriginOf(kB)));
   EXPECT_TRUE(a_->TakeHeartbeat());
+}
+
+TEST_F(FailoverTest, TheWaitForThePeerBeginsAfterTheUndo) {
+  StallUndo();
+  ASSERT_GT(MsUntilPrimary(), kTimes.wait_ms);
+  ResumeUndo();
+  EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
+}
+
+TEST_F(FailoverTest, ClientsGetErrorsAfterOneLongStepOfAnUndo) {
+  StallUndo();
+  EXPECT_EQ(a_->route().kind, Route::Kind::kWait);
+  cluster_.Advance(1500);
+  Step(std::nullopt);
+  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "undone")) << a_->status().detail;
+}
+
+TEST_F(FailoverTest, TheWaitForThePeerBeginsAfterALongElection) {
+  Proposal proposal;
+  proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
+  cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
+  Hear(StateOf(Role::kWaiting, {}, 1));
+  MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
+  EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
+}
+
+// A cannot claim while it lacks data, so its wait ends meanwhile. B's Syncs then overtake its heartbeats.
+TEST_F(FailoverTest, NodeThatGetsReadyWaitsForTheHeartbeatOfAReturningPeer) {
+  for (uint64_t ms = 0; ms < 2 * kTimes.wait_ms; ms += kTimes.heartbeat_ms()) {
+    cluster_.Advance(kTimes.heartbeat_ms());
+    Step(std::nullopt, ServiceLevel::kUnready);
+  }
+  Replicate(400);
+  Step(std::nullopt);
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+}
+
+TEST_F(FailoverTest, ForceEndsTheWaitForThePeer) {
+  Step(std::nullopt);
+  ASSERT_TRUE(a_->Force().ok());
+  EXPECT_LE(MsUntilPrimary(), kTimes.refusal_delay_ms());
+}
+
+class LostStoreTest : public FailoverTest {
+ protected:
+  static ElectionState NewB() {
+    ElectionState state;
+    state.service_level = ServiceLevel::kNormal;
+    state.is_store_new = true;
+    return state;
+  }
+
+  // B has been the primary of A, and has then written some keys alone.
+  void LetBWriteAlone() {
+    Write(kB, "first");
+    Replicate(1000);
+    epoch_ = EpochOf(2, kB);
+    Hear(PrimaryB());
+    cluster_.Crash(kA, testing::Notice::kAtOnce);
+    a_.reset();
+    for (int key = 0; key < 40; ++key) Write(kB, absl::StrCat("key", key));
+  }
+  void Write(testing::NodeIndex node, std::string key) {
+    Proposal proposal;
+    proposal.operations.push_back(
+        {std::move(key), action::Put{{Value::Kind::kText, std::string(10'000, 'x')}}});
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+  }
+  // Starts A, and replicates until it has the first part of B's writes.
+  void BeginSync() {
+    ASSERT_TRUE(cluster_.Start(kA).ok());
+    for (int step = 0; step < 1000 && cluster_.replica(kA).UnfinishedParts().empty(); ++step) {
+      if (cluster_.wire().empty()) {
+        cluster_.Advance(50);
+        for (const testing::NodeIndex node : {kA, kB}) cluster_.RunUntilIdle(node);
+        continue;
+      }
+      const testing::Packet packet = cluster_.wire().front();
+      cluster_.wire().pop_front();
+      cluster_.Receive(packet.to, {packet});
+    }
+    ASSERT_FALSE(cluster_.replica(kA).UnfinishedParts().empty());
+    Open();
+  }
+  void EmptyDiskOfB() {
+    cluster_.Crash(kB, testing::Notice::kAtOnce);
+    cluster_.wire().clear();
+    cluster_.ExchangeDisk(kB, std::make_unique<MemoryStorage>());
+    ASSERT_TRUE(cluster_.Start(kB).ok());
+    Replicate(5000);
+  }
+
+  void ExpectWaitUntilForced(absl::string_view description) {
+    MsUntilPrimary([this] { return HeartbeatOfB(NewB()); });
+    EXPECT_EQ(a_->state().role, Role::kWaiting);
+    EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+    for (const absl::string_view part : {description, absl::string_view("hand-over --force A")})
+      EXPECT_TRUE(absl::StrContains(a_->status().detail, part)) << a_->status().detail;
+
+    Open();
+    MsUntilPrimary();
+    EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse) << "neither a restart nor a timer accepts the loss";
+
+    Hear(NewB());
+    cluster_.Run(kA, [this](Replica*) { EXPECT_TRUE(a_->Force().ok()); });
+    Hear(NewB());
+    EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
+    Open();
+    Hear(NewB());
+    EXPECT_EQ(a_->state().loss, Loss::kNone);
+  }
+};
+
+TEST_F(LostStoreTest, PairWaitsAfterAPartOfACatchUp) {
+  LetBWriteAlone();
+  BeginSync();
+  EmptyDiskOfB();
+  ExpectWaitUntilForced("while A was copying");
+}
+
+TEST_F(LostStoreTest, PairWaitsAfterAPartOfAFullSync) {
+  LetBWriteAlone();
+  Proposal deletion;
+  deletion.operations.push_back({"first", action::Delete()});
+  cluster_.Run(kB, [&](Replica* replica) {
+    replica->SetDiskShort(true);
+    replica->Propose(deletion);
+  });
+  Replicate(20'000);
+  BeginSync();
+  ASSERT_TRUE(cluster_.replica(kA).IsFilling());
+  EmptyDiskOfB();
+  ExpectWaitUntilForced("while A was copying");
+
+  a_.reset();
+  for (const testing::NodeIndex node : {kA, kB}) cluster_.Crash(node, testing::Notice::kAtOnce);
+  ASSERT_TRUE(cluster_.Start(kA).ok());
+  EXPECT_FALSE(cluster_.replica(kA).IsFilling()) << "A can serve alone again";
+}
+
+TEST_F(LostStoreTest, PairWaitsIfTheSurvivorKnowsThatItWasDropped) {
+  epoch_ = EpochOf(2, kB);
+  Hear(PrimaryB());
+  epoch_ = {3, OriginOf(kB), {OriginOf(kB)}};
+  Hear(PrimaryB());
+  EmptyDiskOfB();
+  ExpectWaitUntilForced("acknowledged without A");
+}
+
+TEST_F(LostStoreTest, SurvivorThatWasInSyncAsksForNothing) {
+  epoch_ = EpochOf(2, kB);
+  Hear(PrimaryB());
+  EmptyDiskOfB();
+  Hear(NewB());
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
+}
+
+TEST_F(LostStoreTest, NewStoreWaitsForTheLossOfItsPeerAndNamesThatNode) {
+  ElectionState of_b = StateOf(Role::kWaiting, {}, 1);
+  of_b.loss = Loss::kRestOfSync;
+  MsUntilPrimary([&] { return HeartbeatOfB(of_b); });
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "B");
+  EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE");
+
+  Open();
+  MsUntilPrimary();
+  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse) << "A may have a copy of B's data";
 }
 
 // The write may have been acknowledged, and B may have started from a backup.
@@ -397,6 +575,14 @@ TEST_F(ThreeMembersTest, NodeRefusesItsClientsAndNamesBothWaysOut) {
   EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
   for (const char* const way : {"member remove", "--redis-mode independent"})
     EXPECT_TRUE(absl::StrContains(a_->status().detail, way)) << a_->status().detail;
+}
+
+TEST_F(ThreeMembersTest, TheWaitForThePeerBeginsAfterTheRemovalOfTheThird) {
+  MsUntilPrimary();
+  cluster_.Run(kA, [](Replica* replica) {
+    replica->Propose(replica->members().PlanRemoval("C", Removal::kForced).value());
+  });
+  EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
 }
 
 }  // namespace

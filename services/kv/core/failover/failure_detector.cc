@@ -18,6 +18,10 @@ bool FailureDetector::HasTooManyMembers() const {
   return absl::c_count_if(replica_.peers(), IsIdentified) > 1;
 }
 
+bool FailureDetector::IsDeaf() const {
+  return replica_.IsUndoing() || replica_.readiness() == Readiness::kNotAMember || HasTooManyMembers();
+}
+
 std::optional<PeerIndex> FailureDetector::OnlyPeer() const {
   const auto peer = absl::c_find_if(replica_.peers(), IsIdentified);
   if (peer == replica_.peers().end() || HasTooManyMembers()) return std::nullopt;
@@ -70,6 +74,12 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   is_reached_ =
       contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
+  reached_ms_ = contact_.reached_ms.value_or(reached_ms_);
+  if (IsDeaf()) deaf_ms_ = running_ms_;
+  const auto is_answering = [this](const Peer& peer) { return replica_.members().IsAnswering(peer); };
+  const bool has_answers = absl::c_any_of(replica_.peers(), is_answering);
+  answering_since_ms_ =
+      has_answers ? std::make_optional(answering_since_ms_.value_or(running_ms_)) : std::nullopt;
 }
 
 uint64_t FailureDetector::CounterAt(const Contact& contact, const Origin& origin) const {

@@ -1,13 +1,16 @@
 // Tells whether this node reaches its peer, and keeps the peer's latest heartbeat.
 //
 // A node *reaches* its peer while the peer's heartbeats echo ever newer ones of the node, so both directions
-// must work. Timeouts use the *running time*, which skips the pauses and the long steps of this node. So only
-// silence that the node could have heard counts against its peer.
+// must work. Only silence that the node could have heard counts against its peer:
+// - Timeouts use the *running time*, which skips the pauses and the long steps of this node.
+// - They begin again after the node was *deaf*. A deaf node runs, but exchanges no heartbeats: it undoes
+//   writes, is not a member, or has a third member.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -58,9 +61,16 @@ class FailureDetector {
   const Contact* peer() const { return is_reached_ ? &contact_ : nullptr; }
   // The latest heartbeat, also of a process that has ended. Empty at first.
   const Heartbeat& latest() const { return contact_.latest; }
-  // The running time at which the peer last said that it is in a long step, whether it was reached or not.
-  std::optional<uint64_t> busy_ms() const { return busy_ms_; }
-  bool IsPeerBusy() const { return busy_ms_ && running_ms_ - *busy_ms_ < timeout_ms_; }
+  // Whether the peer has said within the timeout that it is in a long step, whether it was reached or not.
+  bool IsPeerBusy() const { return IsRecent(busy_ms_); }
+  // Whether this node is deaf, or was so within the timeout.
+  bool WasDeaf() const { return IsDeaf() || IsRecent(deaf_ms_); }
+  // Whether the peer has begun to answer Syncs within the timeout, so that a heartbeat may be on its way.
+  bool IsPeerArriving() const { return IsRecent(answering_since_ms_); }
+  // The running time since which this node has not been deaf, and its peer has not been busy.
+  uint64_t able_since_ms() const { return std::max(deaf_ms_.value_or(0), busy_ms_.value_or(0)); }
+  // The running time at which any process of the peer was last reached, or 0.
+  uint64_t reached_ms() const { return reached_ms_; }
 
   // Returns the other member, if the node has identified exactly one. An entry of --peers that has never
   // answered does not count, because it may be this node's own address.
@@ -75,11 +85,18 @@ class FailureDetector {
   void AddEcho(Heartbeat* heartbeat) const;
 
  private:
+  bool IsDeaf() const;
+  bool IsRecent(const std::optional<uint64_t>& ms) const { return ms && running_ms_ - *ms < timeout_ms_; }
+
   const FailoverOptions& options_;
   const Replica& replica_;
   Contact contact_;
   bool is_reached_ = false;
+  // These four are running times.
+  uint64_t reached_ms_ = 0;
   std::optional<uint64_t> busy_ms_;
+  std::optional<uint64_t> deaf_ms_;
+  std::optional<uint64_t> answering_since_ms_;  // Unset while no peer answers Syncs.
   std::optional<uint64_t> updated_ms_;
   uint64_t running_ms_ = 0;
   uint64_t timeout_ms_ = options_.timeout_ms;

@@ -33,6 +33,14 @@ enum class Role : uint8_t {
   kReplica,    // It reaches the primary `leader`.
 };
 
+// The acknowledged writes that a store lacks, and that no node has any more; see loss.h.
+enum class Loss : uint8_t {
+  kNone,
+  kUnknown,       // Only the witness can tell, and it has not answered.
+  kWritesOfPeer,  // The peer has served alone, and has then lost its store.
+  kRestOfSync,    // The store has only a part of a Sync, whose sender has lost the rest.
+};
+
 // What a node tells its peer about its witness.
 struct WitnessState {
   std::string url;           // Stored. Empty: the node has no witness, and the rest is 0.
@@ -55,6 +63,8 @@ struct ElectionState {
   bool is_stopping = false;  // It leaves the in-sync set, and does not stand for election.
   std::string successor;     // It has stepped down in favour of this node. Usually empty.
   WitnessState witness;
+  bool is_store_new = false;  // Stored. It has neither served nor been in sync.
+  Loss loss = Loss::kNone;    // Of its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
   // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives
@@ -83,6 +93,7 @@ struct Heartbeat {
   ElectionState state;
   VersionVector version_vector;       // Replica::confirmable.
   VersionVector partial_writes = {};  // Replica::PartiallySyncedOf the receiver.
+  VersionVector accepted_parts = {};  // As in EpochRecord.
   bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
 };
 

@@ -131,6 +131,7 @@ void InSyncSet::Observe(const Contact& contact) {
 }
 
 bool InSyncSet::MayJoin(Rejoin rejoin) const {
+  if (rejoin == Rejoin::kNever) return false;
   const bool has_served_delay =
       rejoin == Rejoin::kAtOnce ||
       detector_.running_ms() >= follower_.dropped_ms + follower_.delay_ms.value_or(0);

@@ -49,9 +49,12 @@ class InSyncSet {
   // it. All arguments must outlive this object.
   InSyncSet(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector);
 
-  // Whether a dropped replica serves its delay. A primary that cannot serve without it has nothing to
-  // protect.
-  enum class Rejoin { kAfterDelay, kAtOnce };
+  // When a replica that is out may join.
+  enum class Rejoin {
+    kAfterDelay,
+    kAtOnce,  // A primary that cannot serve without it has nothing to protect.
+    kNever,   // The two would serve without some acknowledged writes; see loss.h.
+  };
   // Returns the reason for a change of members(), or nothing.
   std::string Update(Rejoin rejoin);
   // Extends the lease by the latest heartbeat, and changes nothing else.

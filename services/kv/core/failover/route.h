@@ -20,8 +20,9 @@ struct Route {
     // then calls Failover::Drained. New connections wait unread.
     kDrain,
     kTunnel,  // Connections are passed on to the peer, which is the primary.
-    // The node has not been allowed to serve for a while, and no timer will change that. Each request gets an
-    // error on which clients retry, with FailoverStatus::detail. The error needs no Clearance.
+    // The node has not been allowed to serve for a while, and no timer will change that; or it is in a long
+    // undo. Each request gets an error on which clients retry, with FailoverStatus::detail. The error needs
+    // no Clearance.
     kRefuse,
   };
 
@@ -56,6 +57,14 @@ struct WitnessStatus {
   friend bool operator==(const WitnessStatus&, const WitnessStatus&) = default;
 };
 
+// A loss that an operator has to accept before the pair serves; see loss.h.
+struct LossStatus {
+  std::string description;    // For people: what is lost, or may be.
+  std::string node_to_force;  // Its id.
+
+  friend bool operator==(const LossStatus&, const LossStatus&) = default;
+};
+
 struct FailoverStatus {
   std::string primary;  // The node that runs the commands of this node's clients. Empty: none.
   // The newest epoch that this node knows, and its in-sync set. The set includes the primary, and is sorted.
@@ -69,6 +78,7 @@ struct FailoverStatus {
   uint64_t primaries_met = 0;
   uint64_t undone_keys = 0;
   std::optional<WitnessStatus> witness;
+  std::optional<LossStatus> loss;  // Only with Route::Kind::kRefuse.
 
   friend bool operator==(const FailoverStatus&, const FailoverStatus&) = default;
 };

@@ -77,6 +77,7 @@ void Witness::Call(Phase phase, WitnessCall call) {
   call.id = ++call_id_;
   call.cluster_id = replica_.cluster_id().value;
   call_ = std::move(call);
+  call_boot_id_ = detector_.latest().boot_id;
   answer_.reset();
 }
 
@@ -109,6 +110,9 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
   has_claim_ &= is_forced_ || stores_.empty() || Names(store_);
   version_ = answer.version;
+  read_node_ids_.clear();
+  for (const std::string& store : stores_) read_node_ids_.push_back(NodeIdOf(store));
+  read_boot_id_ = call_boot_id_;
   read_ms_ = detector_.now_ms();
   Pause();
   if (has_claim_) {
@@ -169,6 +173,11 @@ bool Witness::SharesWitness(const Contact& peer) const {
 bool Witness::SharesFinalId(const Contact& peer) const {
   const ClusterId& own = replica_.cluster_id();
   return own.is_final && replica_.peers()[peer.index].report().cluster_id == own;
+}
+
+std::optional<std::vector<std::string>> Witness::NamedSinceStartOfPeer() const {
+  if (read_boot_id_ != detector_.latest().boot_id) return std::nullopt;
+  return read_node_ids_;
 }
 
 bool Witness::AwaitsRelease() const {

@@ -84,8 +84,11 @@ class Witness {
   void set_forced(bool is_forced) { is_forced_ = is_forced; }
 
   bool has_claim() const { return has_claim_; }
-  bool is_forced() const { return is_forced_; }
   const WitnessState& state() const { return own_; }
+  bool has_failed() const { return !error_.empty(); }  // Its latest call.
+  // Returns the node ids in the record, unless the latest successful read began before this node heard the
+  // present process of its peer. An earlier process may have claimed after such a read.
+  std::optional<std::vector<std::string>> NamedSinceStartOfPeer() const;
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
   // For people: why a node without a claim gets none.
@@ -125,11 +128,15 @@ class Witness {
   std::optional<WitnessCall> call_;      // Not taken yet.
   std::optional<WitnessAnswer> answer_;  // To call_id_.
   std::vector<std::string> writing_;     // In kWriting: the new record.
+  uint64_t call_boot_id_ = 0;            // Of the peer's latest process when the call began.
 
   // The latest news of the witness.
-  std::string error_;                 // Empty after an answer, and before the first result.
-  std::vector<std::string> stores_;   // In the record.
-  std::optional<Timestamp> version_;  // At the latest read.
+  std::string error_;                // Empty after an answer, and before the first result.
+  std::vector<std::string> stores_;  // In the record.
+  // These three describe the latest successful read.
+  std::optional<Timestamp> version_;
+  std::vector<std::string> read_node_ids_;
+  uint64_t read_boot_id_ = 0;  // Its call_boot_id_.
   // When the latest write began, and whether it has failed or was slow.
   uint64_t write_ms_ = 0;
   bool is_write_failing_ = false;

@@ -83,6 +83,8 @@ class WitnessTest : public testing::ReplicaTest {
     state.service_level = ServiceLevel::kNormal;
     state.is_in_sync = role != Role::kWaiting;
     state.witness = {kUrl, 0xB1, kIncarnation};
+    state.is_store_new = false;
+    state.loss = Loss::kNone;
     return state;
   }
   ElectionState ReplicaB() const { return StateOfB(Role::kReplica, cluster_.replica(0).me()); }
@@ -421,6 +423,78 @@ TEST_F(WitnessWithIntervalTest, StoreGetsANewNameAfterAPowerFailure) {
   const std::string store = OnlyA();
   Restart();
   EXPECT_NE(OnlyA(), store);
+}
+
+class NewPeerTest : public WitnessTest {
+ protected:
+  void RestartB() {
+    cluster_.Crash(1, testing::Notice::kAtOnce);
+    ASSERT_TRUE(cluster_.Start(1).ok());
+  }
+  ElectionState NewB(Role role = Role::kWaiting, const Origin& leader = {}) const {
+    ElectionState state = StateOfB(role, leader);
+    state.is_in_sync = false;
+    state.is_store_new = true;
+    return state;
+  }
+  // Answers the read that may have begun before B's start, and the next one.
+  void ShowTwice(const std::string& record, const ElectionState& of_b) {
+    for (int read = 0; read < 2; ++read) Show(record, of_b);
+    Pass(100, of_b);
+  }
+};
+
+TEST_F(NewPeerTest, PairWaitsForAnOperatorIfTheRecordNamesOnlyTheLostStore) {
+  Pass(300, PrimaryB());
+  RestartB();
+  Pass(4000, NewB());
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "bring the witness back")) << a_->status().detail;
+
+  ShowTwice("B/0000000000000001", NewB());
+  ShowTwice("", NewB());
+  EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer) << "an empty witness brings no write back";
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(200, NewB());
+  EXPECT_TRUE(Replies());
+}
+
+// B has claimed during a cut, and its disk is empty when the cut ends.
+TEST_F(NewPeerTest, PrimaryWithoutAClaimTrustsNoReadFromBeforeTheStartOfItsPeer) {
+  ElectA();
+  Show(Both(), ReplicaB());
+  Pass(1100, std::nullopt);
+  const WitnessCall early = call_.value();
+  RestartB();
+  const ElectionState follower = NewB(Role::kReplica, cluster_.replica(0).me());
+  a_->Receive(WitnessAnswer{early.id, absl::OkStatus(), kIncarnation, version_, Both()});
+  Pass(2500, follower);
+  EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
+
+  ShowTwice("B/0000000000000001", follower);
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+}
+
+TEST_F(NewPeerTest, StoreWithANewNameNeedsNoOperator) {
+  Pass(300, PrimaryB());
+  RestartB();
+  Pass(500, NewB());
+  ShowTwice("A/0000000000000001", NewB());
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
+}
+
+TEST_F(NewPeerTest, TwoNewStoresDoNotWaitForAWitnessThatDoesNotAnswer) {
+  Pass(3500, NewB());
+  EXPECT_FALSE(a_->status().loss);
+  Pass(2500, NewB());
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
+}
+
+TEST_F(NewPeerTest, TwoNewStoresWaitForAnOperatorIfThePairHasARecord) {
+  Pass(300, NewB());
+  ShowTwice("A/0000000000000001", NewB());
+  EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer);
 }
 
 TEST_F(WitnessTest, ForceOverwritesTheRecordAndLastsUntilAPeerIsInSync) {

@@ -4,6 +4,16 @@
 #include <utility>
 
 namespace lamppost::kv {
+namespace {
+
+VersionVector CappedBy(const VersionVector& watermark, const VersionVector& version_vector) {
+  VersionVector within;
+  for (const auto& [origin, counter] : watermark)
+    within.Raise(origin, std::min(counter, version_vector.At(origin)));
+  return within;
+}
+
+}  // namespace
 
 DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* node, Group* group)
     : options_(options),
@@ -124,11 +134,13 @@ VersionVector DataSet::LastWrites() const {
 }
 
 VersionVector DataSet::CappedGcWatermark() const {
-  VersionVector within;
-  for (const auto& [origin, counter] : state_.gc_watermark) {
-    within.Raise(origin, std::min(counter, state_.version_vector.At(origin)));
-  }
-  return within;
+  return CappedBy(state_.gc_watermark, state_.version_vector);
+}
+
+void DataSet::CapGcWatermarks() {
+  state_.gc_watermark = CappedGcWatermark();
+  state_.key_gc_watermark = CappedBy(state_.key_gc_watermark, state_.version_vector);
+  group_->changes_state = true;
 }
 
 bool DataSet::HasCountersOfOthers() const {
@@ -152,11 +164,18 @@ void DataSet::SetFilling(bool filling) {
                        : "has a copy of the data of its peers");
 }
 
-VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {
+VersionVector DataSet::PartiallySynced() const {
   VersionVector partial;
   for (const auto& [origin, counter] : state_.received) {
-    if (origin.node_id == node_id && counter > state_.version_vector.At(origin))
-      partial.Raise(origin, counter);
+    if (counter > state_.version_vector.At(origin)) partial.Raise(origin, counter);
+  }
+  return partial;
+}
+
+VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {
+  VersionVector partial;
+  for (const auto& [origin, counter] : PartiallySynced()) {
+    if (origin.node_id == node_id) partial.Raise(origin, counter);
   }
   return partial;
 }

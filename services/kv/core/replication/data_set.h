@@ -51,6 +51,8 @@ class DataSet {
   // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
   void NoteCollected(absl::string_view key, const Timestamp& tombstone);
   void RaiseGcWatermarks(const VersionVector& all, const VersionVector& of_keys);
+  // Lowers both to the version vector; see CappedGcWatermark.
+  void CapGcWatermarks();
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
   // Raises the node's own entry above the latest known write, so that a node without writes does not delay
@@ -81,10 +83,11 @@ class DataSet {
   // watermark. The capped watermark excludes them.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
   VersionVector CappedGcWatermark() const;
-  // Partially synced versions: a number that rises with each one, whether there are any now, and the writes
-  // of a node among them.
+  // Partially synced versions: a number that rises with each one, whether there are any now, the latest one
+  // of each origin, and the same for one node.
   uint64_t partially_synced_count() const { return partially_synced_count_; }
   bool HasPartiallySynced() const { return !state_.received.IsCoveredBy(state_.version_vector); }
+  VersionVector PartiallySynced() const;
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
   // Whether a catch-up has brought the writes of any other node.
   bool HasCountersOfOthers() const;

@@ -163,12 +163,22 @@ class Replica {
   VersionVector PartiallySyncedOf(const std::string& node_id) const {
     return data_.PartiallySyncedOf(node_id);
   }
+  // The same for all nodes.
+  VersionVector UnfinishedParts() const { return data_.PartiallySynced(); }
+  // Whether the node has stopped filling in the middle of a full Sync over older data, because no member can
+  // complete it. Some keys are then as the sender had them, and the others as they were before.
+  bool HasOrphanedFullSync() const { return data_.IsBehindGcWatermark() && !IsFilling(); }
+  // Lets the node treat such data as complete, also after a restart. No effect without it.
+  void AbandonOrphanedFullSync() {
+    if (HasOrphanedFullSync()) data_.CapGcWatermarks();
+  }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that
-  // another write of this node has changed since. The ledger keeps their values. Confirms all other writes,
-  // and returns the number of keys. No effect after DATA_LOSS, or during an undo. REQUIRES: the incarnation
-  // is decided. No peer should have these writes, or accept them later; otherwise a repair brings them back.
+  // another write of this node has changed since. The ledger keeps their first values (LedgerLimits).
+  // Confirms all other writes, and returns the number of keys. No effect after DATA_LOSS, or during an undo.
+  // REQUIRES: the incarnation is decided. No peer should have these writes, or accept them later; otherwise a
+  // repair brings them back.
   absl::StatusOr<size_t> Undo(uint64_t kept_counter);
   // A large undo continues in the next groups, also after a restart. The node may have half of a transaction
   // meanwhile. So it counts as filling, rejects all writes, and exchanges none with its peers.

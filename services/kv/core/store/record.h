@@ -115,7 +115,8 @@ struct DataState {
   uint64_t tombstone_lists = 0;    // The number of the latest list of tombstones.
   uint64_t listed_tombstones = 0;  // The keys in all of them, including outdated ones; see TombstoneList.
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
-  // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
+  // vector is below it may still hold deleted keys and gets a full Sync. It falls only when
+  // the node abandons a full Sync, and never below the version vector.
   VersionVector gc_watermark;
   // The same without the tombstones of elements, which go much sooner, and which no watch reports.
   VersionVector key_gc_watermark;

@@ -55,7 +55,7 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
   }
   if (refusal.ok() && !driver->route().status()) {
     refusal = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                        "cannot force the node to serve: it has no witness, and waits for no other node");
+                        "cannot force the node to serve: it has no primary, and waits for no other node");
   }
   if (!refusal.ok()) return HandOverCall::Fail(std::move(call), refusal);
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));

@@ -18,6 +18,8 @@ namespace {
 
 static_assert(static_cast<int>(Role::kWaiting) == v1::FAILOVER_ROLE_UNSPECIFIED);
 static_assert(static_cast<int>(Role::kReplica) == v1::FailoverRole_MAX);
+static_assert(static_cast<int>(Loss::kNone) == v1::STORE_LOSS_UNSPECIFIED);
+static_assert(static_cast<int>(Loss::kRestOfSync) == v1::StoreLoss_MAX);
 static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::ServiceLevel_MAX);
 
 // Returns the part of the message that is invalid, or null.
@@ -37,6 +39,7 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
   if (url.size() > kUrlBytesMax || !std::ranges::all_of(url, absl::ascii_isgraph)) return "witness";
   if (!v1::FailoverRole_IsValid(message.role())) return "role";
   if (!v1::ServiceLevel_IsValid(message.service_level())) return "service level";
+  if (!v1::StoreLoss_IsValid(message.loss())) return "loss";
   const bool needs_leader = message.role() != v1::FAILOVER_ROLE_UNSPECIFIED;
   if ((needs_leader || message.has_leader()) && !is_node(message.leader())) return "leader";
   if (!message.successor().empty() && !CheckNodeId(message.successor()).ok()) return "successor";
@@ -48,7 +51,8 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
       (has_primary && !is_node(message.epoch_primary()))) {
     return "epoch";
   }
-  for (const VersionVectorField* writes : {&message.version_vector(), &message.partial_writes()}) {
+  for (const VersionVectorField* writes :
+       {&message.version_vector(), &message.partial_writes(), &message.accepted_parts()}) {
     if (writes->size() > kEntriesMax || !std::all_of(writes->begin(), writes->end(), is_entry))
       return "version vector";
   }
@@ -71,6 +75,7 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_timeout_ms(heartbeat.timeout_ms);
   ToProto(heartbeat.version_vector, message->mutable_version_vector());
   ToProto(heartbeat.partial_writes, message->mutable_partial_writes());
+  ToProto(heartbeat.accepted_parts, message->mutable_accepted_parts());
   const ElectionState& state = heartbeat.state;
   message->set_role(static_cast<v1::FailoverRole>(state.role));
   if (!state.leader.node_id.empty()) lamppost::ToProto(state.leader, message->mutable_leader());
@@ -86,6 +91,8 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_witness_url(state.witness.url);
   message->set_store(state.witness.store);
   message->set_witness_incarnation(state.witness.incarnation);
+  message->set_new_store(state.is_store_new);
+  message->set_loss(static_cast<v1::StoreLoss>(state.loss));
 }
 
 absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
@@ -104,6 +111,7 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   heartbeat.timeout_ms = message.timeout_ms();
   heartbeat.version_vector = FromProto(message.version_vector());
   heartbeat.partial_writes = FromProto(message.partial_writes());
+  heartbeat.accepted_parts = FromProto(message.accepted_parts());
   ElectionState& state = heartbeat.state;
   state.role = static_cast<Role>(message.role());
   state.leader = lamppost::FromProto(message.leader());
@@ -118,6 +126,8 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   state.successor = message.successor();
   state.claims = message.claims();
   state.witness = {message.witness_url(), message.store(), message.witness_incarnation()};
+  state.is_store_new = message.new_store();
+  state.loss = static_cast<Loss>(message.loss());
   return heartbeat;
 }
 

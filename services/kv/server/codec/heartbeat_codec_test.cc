@@ -31,9 +31,12 @@ Heartbeat SampleHeartbeat() {
                     true,
                     true,
                     "C",
-                    {"http://w:8000", 14, 15}},
+                    {"http://w:8000", 14, 15},
+                    true,
+                    Loss::kRestOfSync},
           .version_vector = {{a, 11}, {b, 12}},
           .partial_writes = {{a, 17}},
+          .accepted_parts = {{b, 18}},
           .is_busy = true};
 }
 
@@ -46,6 +49,7 @@ TEST(HeartbeatCodecTest, KeepsEveryField) {
   ASSERT_TRUE(got.ok()) << got.status();
   EXPECT_EQ(got->sender, sent.sender);
   EXPECT_EQ(got->cluster, sent.cluster);
+  EXPECT_EQ(got->accepted_parts, sent.accepted_parts);
   EXPECT_EQ((std::vector{got->boot_id, got->sequence, got->sent_ms, got->heard.boot_id, got->heard.sent_ms,
                          got->lease_ms}),
             (std::vector<uint64_t>{3, 4, 5, 6, 7, 8}));
