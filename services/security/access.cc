@@ -208,7 +208,7 @@ absl::StatusOr<Caller> Policy::Identify(const Credentials& credentials, absl::Ti
     return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCredentialsMissing,
                      "the call needs a certificate or a token");
   }
-  absl::StatusOr<Identity> identity = ByCertificate(credentials, now);
+  absl::StatusOr<Identity> identity = credentials.certificates.Judge(*authorities_, now);
   if (!identity.ok()) return identity.status();
   absl::StatusOr<Roles> roles = RolesOf(*identity);
   if (!roles.ok()) return roles.status();
@@ -225,24 +225,6 @@ absl::StatusOr<Caller> Policy::ByToken(absl::string_view token) const {
                      "the token does not belong to any user");
   }
   return Caller{{Identity::Kind::kUser, user->name}, user->roles};
-}
-
-absl::StatusOr<Identity> Policy::ByCertificate(const Credentials& credentials, absl::Time now) const {
-  const std::string& certificates = credentials.certificates;
-  std::optional<Authorities::Verified> known;
-  {
-    absl::MutexLock lock(&mutex_);
-    if (const auto it = verified_.find(certificates); it != verified_.end()) known = it->second;
-  }
-  if (known && now < known->not_after) return known->identity;
-  const absl::Time connected_at = credentials.connected_at ? credentials.connected_at() : now;
-  if (known && connected_at < known->not_after) return known->identity;
-  absl::StatusOr<Authorities::Verified> verified = authorities_->Verify(certificates, now, connected_at);
-  if (!verified.ok()) return verified.status();
-  absl::MutexLock lock(&mutex_);
-  if (verified_.size() >= kVerifiedMax) verified_.clear();
-  verified_.insert_or_assign(certificates, *verified);
-  return verified->identity;
 }
 
 absl::StatusOr<Roles> Policy::RolesOf(const Identity& identity) const {

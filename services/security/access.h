@@ -21,13 +21,11 @@
 #include <utility>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
-#include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "services/security/certificate.h"
+#include "services/security/chain.h"
 
 namespace lamppost::security {
 
@@ -109,11 +107,8 @@ class AccessList {
 
 // The credentials of a call.
 struct Credentials {
-  std::string certificates;          // PEM, the caller's own first. Empty: none.
+  Chain certificates;                // Of its connection.
   std::optional<std::string> token;  // Takes precedence over the certificates.
-  // Returns when the connection was opened; null: now. A connection cannot present a renewed certificate, so
-  // it outlives the expiry of its own. Rarely called before that expiry.
-  std::function<absl::Time()> connected_at = nullptr;
 };
 
 struct Caller {
@@ -138,17 +133,11 @@ class Policy {
 
  private:
   absl::StatusOr<Caller> ByToken(absl::string_view token) const;
-  absl::StatusOr<Identity> ByCertificate(const Credentials& credentials, absl::Time now) const;
   absl::StatusOr<Roles> RolesOf(const Identity& identity) const;
-
-  static constexpr size_t kVerifiedMax = 1024;
 
   const std::optional<Authorities> authorities_;
   const std::optional<AccessList> access_;
   const std::vector<TokenHash> admin_tokens_;
-  mutable absl::Mutex mutex_;
-  // Caches valid certificates, so that not every call has to verify them.
-  mutable absl::flat_hash_map<std::string, Authorities::Verified> verified_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost::security

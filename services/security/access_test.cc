@@ -98,10 +98,11 @@ class PolicyTest : public ::testing::Test {
     if (access) list = AccessList::Parse(*access).value();
     return Policy(Authorities::Parse(authority_.certificate).value(), std::move(list));
   }
-  Credentials Certificate(const std::string& uri) {
-    return {MakeCertificate(authority_, {ParseIdentityUri(uri).value(), {}, kValid})->certificate, {}};
+  Credentials Certificate(const std::string& uri, absl::Time presented_at = kNow) {
+    const auto pair = MakeCertificate(authority_, {ParseIdentityUri(uri).value(), {}, kValid});
+    return {Chain::Parse(pair->certificate, presented_at), {}};
   }
-  static Credentials Token(const std::string& token) { return {"", token}; }
+  static Credentials Token(const std::string& token) { return {{}, token}; }
   static std::string ReasonOf(const Policy& policy, const Credentials& credentials, absl::Time now = kNow) {
     return ErrorReason(policy.Identify(credentials, now).status());
   }
@@ -134,7 +135,7 @@ TEST_F(PolicyTest, RejectsMissingUnknownAndForgedCredentials) {
   EXPECT_EQ(mallory.status().code(), absl::StatusCode::kPermissionDenied);
   const KeyPair other = MakeAuthority("other", kValid).value();
   const auto forged = MakeCertificate(other, {ParseIdentityUri("lamppost://user/ops").value(), {}, kValid});
-  EXPECT_EQ(ReasonOf(policy, {forged->certificate, {}}), "CERTIFICATE_REFUSED");
+  EXPECT_EQ(ReasonOf(policy, {Chain::Parse(forged->certificate, kNow), {}}), "CERTIFICATE_REFUSED");
 }
 
 // A valid certificate does not make up for a wrong token, because the caller expects the token's identity.
@@ -145,22 +146,34 @@ TEST_F(PolicyTest, PrefersTheTokenOverTheCertificate) {
   EXPECT_EQ(ReasonOf(policy, both), "TOKEN_UNKNOWN");
 }
 
-TEST_F(PolicyTest, RejectsACachedCertificateOnceItHasExpired) {
-  const Policy policy = Make(std::nullopt);
-  const Credentials ops = Certificate("lamppost://user/ops");
-  EXPECT_TRUE(policy.Identify(ops, kNow).ok());
-  EXPECT_TRUE(policy.Identify(ops, kNow).ok());  // From the cache of verified certificates.
-  EXPECT_EQ(ReasonOf(policy, ops, kValid.not_after + absl::Seconds(1)), "CERTIFICATE_REFUSED");
-}
-
 TEST_F(PolicyTest, AcceptsAnExpiredCertificateOnlyOnAnEarlierConnection) {
   const Policy policy = Make(std::nullopt);
   const absl::Time later = kValid.not_after + absl::Hours(1);
-  Credentials ops = Certificate("lamppost://user/ops");
-  ops.connected_at = [] { return kNow; };
-  EXPECT_TRUE(policy.Identify(ops, later).ok());
-  ops.connected_at = [] { return kValid.not_after; };
-  EXPECT_EQ(ReasonOf(policy, ops, later), "CERTIFICATE_REFUSED");
+  EXPECT_TRUE(policy.Identify(Certificate("lamppost://user/ops", kNow), later).ok());
+  EXPECT_EQ(ReasonOf(policy, Certificate("lamppost://user/ops", kValid.not_after), later),
+            "CERTIFICATE_REFUSED");
+}
+
+// A second verification would accept the certificate, which has become valid in the meantime.
+TEST_F(PolicyTest, JudgesAConnectionOnceForEachPolicy) {
+  const Policy policy = Make(std::nullopt);
+  const Credentials ops = Certificate("lamppost://user/ops");
+  EXPECT_EQ(ReasonOf(policy, ops, kValid.not_before - absl::Hours(1)), "CERTIFICATE_REFUSED");
+  EXPECT_EQ(ReasonOf(policy, ops), "CERTIFICATE_REFUSED");
+  EXPECT_TRUE(Make(std::nullopt).Identify(ops, kNow).ok());
+}
+
+TEST_F(PolicyTest, JudgesAnAcceptedConnectionAgainAfterAReload) {
+  const Credentials ops = Certificate("lamppost://user/ops");
+  EXPECT_TRUE(Make("ops admin").Identify(ops, kNow).ok());
+  EXPECT_EQ(ReasonOf(Make("bob admin"), ops), "USER_UNKNOWN");
+  const Policy of_other(Authorities::Parse(MakeAuthority("other", kValid)->certificate).value(),
+                        std::nullopt);
+  EXPECT_EQ(ReasonOf(of_other, ops), "CERTIFICATE_REFUSED");
+}
+
+TEST_F(PolicyTest, RejectsAChainThatCannotBeRead) {
+  EXPECT_EQ(ReasonOf(Make(std::nullopt), {Chain::Parse("no certificate", kNow), {}}), "CERTIFICATE_REFUSED");
 }
 
 TEST_F(PolicyTest, UserCertificatesHaveFullAccessWithoutAnAccessList) {
@@ -177,15 +190,6 @@ TEST_F(PolicyTest, NodesCanOnlyReadAndServersHaveNoAccess) {
   EXPECT_FALSE(node->roles.May(Right::kAdmin));
   const auto server = policy.Identify(Certificate("lamppost://server/rpc"), kNow);
   EXPECT_FALSE(server->roles.May(Right::kRead));
-}
-
-// Identifies more callers than the cache of verified certificates can hold.
-TEST_F(PolicyTest, IdentifiesMoreCertificatesThanTheCacheHolds) {
-  const Policy policy = Make(std::nullopt);
-  const std::string good = Certificate("lamppost://user/ops").certificates;
-  for (int i = 0; i < 3000; ++i) {
-    ASSERT_TRUE(policy.Identify({absl::StrCat(good, i, "\n"), {}}, kNow).ok());
-  }
 }
 
 }  // namespace

@@ -73,9 +73,6 @@ using BioPtr = std::unique_ptr<BIO, Freer<BIO_free>>;
 using VerificationPtr = std::unique_ptr<X509_STORE_CTX, Freer<X509_STORE_CTX_free>>;
 using NamesPtr = std::unique_ptr<GENERAL_NAMES, Freer<GENERAL_NAMES_free>>;
 
-// A shared witness presents a certificate for each of its 32 secrets, and gRPC repeats the first one.
-constexpr size_t kChainMax = 33;
-
 absl::Status BadCertificate(absl::string_view what) {
   return InvalidInput(reasons::kBadCertificate, what);
 }
@@ -176,10 +173,16 @@ absl::StatusOr<Authorities::Verified> Authorities::Verify(absl::string_view chai
                                                           absl::Time presented_at) const {
   const absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(chain, kChainMax);
   if (!certificates.ok()) return Refused(certificates.status().message());
-  X509* const leaf = ChooseCopy(*certificates, store_.get());
+  return Verify(*certificates, now, presented_at);
+}
+
+absl::StatusOr<Authorities::Verified> Authorities::Verify(const std::vector<CertificatePtr>& chain,
+                                                          absl::Time now, absl::Time presented_at) const {
+  if (chain.empty()) return Refused("it cannot be read");
+  X509* const leaf = ChooseCopy(chain, store_.get());
   const std::unique_ptr<STACK_OF(X509), void (*)(STACK_OF(X509)*)> others(
       sk_X509_new_null(), [](STACK_OF(X509) * stack) { sk_X509_free(stack); });
-  for (size_t i = 1; i < certificates->size(); ++i) sk_X509_push(others.get(), (*certificates)[i].get());
+  for (size_t i = 1; i < chain.size(); ++i) sk_X509_push(others.get(), chain[i].get());
 
   const VerificationPtr verification(X509_STORE_CTX_new());
   if (X509_STORE_CTX_init(verification.get(), store_.get(), leaf, others.get()) != 1)
@@ -403,12 +406,9 @@ std::string PemOfKey(EVP_PKEY* key) {
   return is_written ? TextOf(text.get()) : "";
 }
 
-std::string CertificatesOf(SSL* connection) {
+std::string PemOfCertificates(const std::vector<CertificatePtr>& certificates) {
   const BioPtr text(BIO_new(BIO_s_mem()));
-  const CertificatePtr own(SSL_get1_peer_certificate(connection));
-  if (own != nullptr) PEM_write_bio_X509(text.get(), own.get());
-  const STACK_OF(X509)* const chain = SSL_get_peer_cert_chain(connection);  // Without `own`.
-  for (int i = 0; i < sk_X509_num(chain); ++i) PEM_write_bio_X509(text.get(), sk_X509_value(chain, i));
+  for (const CertificatePtr& certificate : certificates) PEM_write_bio_X509(text.get(), certificate.get());
   return TextOf(text.get());
 }
 

@@ -55,11 +55,16 @@ struct Freer {
 using CertificatePtr = std::unique_ptr<X509, Freer<X509_free>>;
 using KeyPtr = std::unique_ptr<EVP_PKEY, Freer<EVP_PKEY_free>>;
 
+// A shared witness presents a certificate for each of its 32 secrets, and gRPC repeats the first one.
+inline constexpr size_t kChainMax = 33;
 inline constexpr size_t kCertificatesMax = 1000;
 // Parses all certificates of a PEM text, in order. INVALID_ARGUMENT (BAD_CERTIFICATE) if there is none, if
 // one is invalid, or if there are more than certificates_max.
 absl::StatusOr<std::vector<CertificatePtr>> ParseCertificates(absl::string_view pem,
                                                               size_t certificates_max = kCertificatesMax);
+
+// The reverse of ParseCertificates.
+std::string PemOfCertificates(const std::vector<CertificatePtr>& certificates);
 
 // Parses a private key in PEM. Null if the text contains none or only an encrypted one.
 KeyPtr ParseKey(const std::string& pem);
@@ -69,10 +74,6 @@ KeyPtr ParseKey(const std::string& pem);
 absl::StatusOr<Identity> IdentityOf(X509* certificate);
 
 absl::Time NotAfter(const X509* certificate);
-
-// Returns the certificates of the client at the other end of a TLS connection (PEM), not verified; empty:
-// none.
-std::string CertificatesOf(SSL* connection);
 
 // The certificate authorities that verify peers. Thread-safe.
 class Authorities {
@@ -91,6 +92,12 @@ class Authorities {
   };
   absl::StatusOr<Verified> Verify(absl::string_view chain, absl::Time now,
                                   absl::Time presented_at = absl::InfiniteFuture()) const;
+  // The same for a parsed chain.
+  absl::StatusOr<Verified> Verify(const std::vector<CertificatePtr>& chain, absl::Time now,
+                                  absl::Time presented_at) const;
+
+  // Equal for copies of this object, and different after each Parse.
+  std::shared_ptr<const void> id() const { return store_; }
 
  private:
   explicit Authorities(std::shared_ptr<X509_STORE> store) : store_(std::move(store)) {}

@@ -2,6 +2,7 @@
 
 #include <grpc/grpc_security_constants.h>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
@@ -76,44 +77,65 @@ std::optional<std::string> TokenOf(const Gate::Context& context) {
 }
 
 constexpr char kOriginKey[] = "lamppost-origin-key";
-constexpr char kOriginPeer[] = "lamppost-origin-peer";
-constexpr char kOriginCertificates[] = "lamppost-origin-certificates-bin";
+constexpr char kOriginAlias[] = "lamppost-origin-alias";
+// An alias has this many random characters, and then the address. Both use base64url, which gRPC does not
+// escape in the name of a socket.
+constexpr size_t kAliasRandomBytes = 16;
 
 const std::string& ProcessSecret() {
   static const std::string* const secret = new std::string(MakeToken().value());
   return *secret;
 }
 
-// Returns nothing if the call is not from this process.
-std::optional<std::string> FromOrigin(const grpc::ServerContextBase& context, const char* name) {
+// Returns an empty string if the call has none.
+std::string AliasOf(const grpc::ServerContextBase& context) {
   const auto& metadata = context.client_metadata();
-  const auto key = metadata.find(kOriginKey);
-  if (key == metadata.end() || key->second != ProcessSecret()) return std::nullopt;
-  const auto it = metadata.find(name);
-  return it == metadata.end() ? "" : std::string(it->second.data(), it->second.size());
+  if (const auto key = metadata.find(kOriginKey); key != metadata.end() && key->second == ProcessSecret()) {
+    const auto it = metadata.find(kOriginAlias);
+    return it == metadata.end() ? "" : std::string(it->second.data(), it->second.size());
+  }
+  constexpr absl::string_view kAbstract = "unix-abstract:";
+  const std::string peer = context.peer();
+  return absl::StartsWith(peer, kAbstract) ? peer.substr(kAbstract.size()) : "";
 }
 
 }  // namespace
 
-void AttachOrigin(const std::string& peer, const std::string& certificates, grpc::ClientContext* context) {
+std::string NewAlias(absl::string_view peer) {
+  const std::string random = MakeToken().value();
+  return random.substr(random.size() - kAliasRandomBytes) + absl::WebSafeBase64Escape(peer);
+}
+
+void AttachAlias(const std::string& alias, grpc::ClientContext* context) {
   context->AddMetadata(kOriginKey, ProcessSecret());
-  context->AddMetadata(kOriginPeer, peer);
-  context->AddMetadata(kOriginCertificates, certificates);
+  context->AddMetadata(kOriginAlias, alias);
 }
 
 std::string PeerOf(const grpc::ServerContextBase& context) {
-  const std::optional<std::string> peer = FromOrigin(context, kOriginPeer);
-  return peer ? *peer : context.peer();
+  const std::string alias = AliasOf(context);
+  std::string peer;
+  const bool has_alias = alias.size() >= kAliasRandomBytes &&
+                         absl::WebSafeBase64Unescape(alias.substr(kAliasRandomBytes), &peer);
+  return has_alias ? peer : context.peer();
 }
 
 std::string CertificatesOf(const grpc::AuthContext& context) {
   std::string text;
-  // gRPC gives a server the chain without the certificate itself.
   for (const char* name : {GRPC_X509_PEM_CERT_PROPERTY_NAME, GRPC_X509_PEM_CERT_CHAIN_PROPERTY_NAME}) {
     for (const grpc::string_ref& value : context.FindPropertyValues(name))
       text.append(value.data(), value.size());
   }
   return text;
+}
+
+std::shared_ptr<void> Gate::Enroll(const std::string& alias, Chain certificates) {
+  if (certificates.empty()) return nullptr;
+  absl::MutexLock lock(&mutex_);
+  enrolled_[alias] = std::move(certificates);
+  return std::shared_ptr<void>(this, [alias](Gate* gate) {
+    absl::MutexLock lock(&gate->mutex_);
+    gate->enrolled_.erase(alias);
+  });
 }
 
 void Gate::Replace(std::shared_ptr<const Policy> policy) {
@@ -141,8 +163,8 @@ absl::Status Gate::CheckOwnCertificate() const {
 absl::Status Gate::VerifyNode(const grpc::AuthContext& peer) const {
   if (absl::Status status = CheckOwnCertificate(); !status.ok()) return status;
   // gRPC has checked the expiry in the handshake.
-  const absl::StatusOr<Caller> node =
-      policy()->Identify({CertificatesOf(peer), std::nullopt, absl::InfinitePast}, absl::Now());
+  const absl::StatusOr<Caller> node = policy()->Identify(
+      {Chain::Parse(CertificatesOf(peer), absl::InfinitePast()), std::nullopt}, absl::Now());
   if (!node.ok()) return node.status();
   if (node->identity.kind == Identity::Kind::kNode) return absl::OkStatus();
   return Denied(
@@ -150,19 +172,18 @@ absl::Status Gate::VerifyNode(const grpc::AuthContext& peer) const {
       absl::StrCat(node->identity.Text(), " is not a node; peers need a certificate for lamppost://node/ID"));
 }
 
+Credentials Gate::CredentialsOf(const Context& context) const {
+  if (std::optional<std::string> token = TokenOf(context)) return {Chain(), std::move(token)};
+  const std::string alias = AliasOf(context);
+  absl::MutexLock lock(&mutex_);
+  const auto it = enrolled_.find(alias);
+  return {it == enrolled_.end() ? Chain() : it->second, std::nullopt};
+}
+
 absl::StatusOr<Caller> Gate::Identify(const Context& context) {
-  Credentials credentials;
-  credentials.token = TokenOf(context);
-  if (credentials.token) return policy()->Identify(credentials, absl::Now());
-  if (const auto certificates = FromOrigin(context, kOriginCertificates)) {
-    credentials.certificates = *certificates;
-  } else if (const auto auth = context.auth_context(); auth != nullptr) {
-    credentials.certificates = CertificatesOf(*auth);
-  }
-  credentials.connected_at = [&] { return connections_.opened_at(PeerOf(context)); };
-  absl::StatusOr<Caller> caller = policy()->Identify(credentials, absl::Now());
+  absl::StatusOr<Caller> caller = policy()->Identify(CredentialsOf(context), absl::Now());
   if (!caller.ok() && ErrorReason(caller.status()) == reasons::kCertificateRefused)
-    connections_.on_certificate_refused(PeerOf(context));
+    on_certificate_refused_(PeerOf(context));
   return caller;
 }
 
@@ -197,9 +218,13 @@ absl::Status Gate::AuthorizeFunction(const Context& context, absl::string_view m
   return WithMetadata(refusal, "role", absl::StrCat("call:", method));
 }
 
-bool Gate::Recognizes(absl::string_view authorization, const std::string& certificates,
-                      absl::string_view peer) const {
-  Credentials credentials = {certificates, std::nullopt, [&] { return connections_.opened_at(peer); }};
+bool Gate::IsNode(const Context& context) const {
+  const absl::StatusOr<Caller> caller = policy()->Identify(CredentialsOf(context), absl::Now());
+  return caller.ok() && caller->identity.kind == Identity::Kind::kNode;
+}
+
+bool Gate::Recognizes(absl::string_view authorization, const Chain& certificates) const {
+  Credentials credentials = {certificates, std::nullopt};
   if (!authorization.empty()) credentials.token = TokenIn(authorization);
   return policy()->Identify(credentials, absl::Now()).ok();
 }

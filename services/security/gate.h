@@ -52,16 +52,16 @@ class Gate {
  public:
   using Context = grpc::CallbackServerContext;
 
-  // The gRPC and HTTP connections of the server, by the client's address. Called on any thread.
-  struct Connections {
-    std::function<absl::Time(absl::string_view peer)> opened_at = [](auto) { return absl::InfiniteFuture(); };
-    std::function<void(absl::string_view peer)> on_certificate_refused = [](auto) {};
-  };
-
   explicit Gate(std::shared_ptr<const Policy> policy) : policy_(std::move(policy)) {}
 
-  // Call it before the server accepts connections.
-  void set_connections(Connections connections) { connections_ = std::move(connections); }
+  // Sets a function that gets the address of each gRPC or HTTP caller whose certificate is rejected. It runs
+  // on any thread. Set it before the server accepts connections.
+  void set_on_certificate_refused(std::function<void(absl::string_view peer)> on_refused) {
+    on_certificate_refused_ = std::move(on_refused);
+  }
+  // While the result exists, the calls with this alias (NewAlias) have these certificates. All other calls
+  // have none. The gate must outlive the result.
+  std::shared_ptr<void> Enroll(const std::string& alias, Chain certificates);
   // While its own certificate has expired, a node rejects all links from and to peers. Its old links would
   // otherwise look healthy, although no new link or tunnel can be opened.
   void SetOwnCertificateExpired(bool has_expired);
@@ -74,10 +74,11 @@ class Gate {
   absl::Status AuthorizeFunction(const Context& context, absl::string_view method);
   // Identifies the client of another protocol. peer: its address as gRPC writes it.
   absl::StatusOr<Caller> Identify(const Credentials& credentials, absl::string_view peer);
-  // Whether an HTTP client has valid credentials. If not, Authorize rejects its call for every right.
+  // Whether a client has valid credentials. If not, Authorize rejects its call for every right.
   // `authorization`: the header of that name; empty if it is missing. Does not log.
-  bool Recognizes(absl::string_view authorization, const std::string& certificates,
-                  absl::string_view peer) const;
+  bool Recognizes(absl::string_view authorization, const Chain& certificates) const;
+  // Whether the caller is a node with a valid certificate, and without a token. Does not log.
+  bool IsNode(const Context& context) const;
   // Rejects a caller that speaks plain text at the TLS port: UNAUTHENTICATED (PLAIN_TEXT).
   absl::Status RefusePlainText(const Context& context);
   // Returns the node id in the certificate of the caller, which must be a node.
@@ -91,24 +92,31 @@ class Gate {
 
  private:
   std::shared_ptr<const Policy> policy() const;
+  Credentials CredentialsOf(const Context& context) const;
   absl::StatusOr<Caller> Identify(const Context& context);
   absl::Status Refuse(const Context& context, const absl::Status& refusal);
 
   mutable absl::Mutex mutex_;
   std::shared_ptr<const Policy> policy_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, Chain> enrolled_ ABSL_GUARDED_BY(mutex_);  // By alias.
   std::atomic<uint64_t> policy_number_{1};
   std::atomic<bool> has_own_expired_{false};
-  Connections connections_;
+  std::function<void(absl::string_view peer)> on_certificate_refused_ = [](absl::string_view) {};
   RefusalLog log_;
 };
 
-// Adds an HTTP client's address and certificates to the metadata of its gRPC call, which comes from within
-// the process (see HttpGateway). A secret of the process proves that the metadata is genuine.
-void AttachOrigin(const std::string& peer, const std::string& certificates, grpc::ClientContext* context);
-// Returns the client's address as gRPC writes it, also for HTTP clients.
+// Some calls reach gRPC from within the process, so gRPC knows neither the address nor the certificates of
+// their client. An *alias* stands for both. It is the abstract name of a Unix socket (see GrpcRelay), or part
+// of the metadata (see HttpGateway).
+
+// Returns a unique alias for the client at this address.
+std::string NewAlias(absl::string_view peer);
+// Adds an alias to the metadata of a call. A secret of the process proves that the metadata is genuine.
+void AttachAlias(const std::string& alias, grpc::ClientContext* context);
+// Returns the client's address as gRPC writes it, also for a call with an alias.
 std::string PeerOf(const grpc::ServerContextBase& context);
 
-// The certificates of the connection's other end; empty without TLS.
+// The certificates of a called server (PEM); empty without TLS.
 std::string CertificatesOf(const grpc::AuthContext& context);
 
 // Authorises a stream when it begins, and whenever Gate::policy_number has changed. Not thread-safe.

@@ -26,6 +26,7 @@
 #include "services/common/reasons.h"
 #include "services/security/certificate.h"
 #include "services/security/issuer.h"
+#include "third_party/compat/openssl.h"
 
 namespace lamppost::security {
 namespace {
@@ -67,7 +68,7 @@ absl::StatusOr<CertifiedKey> ReadCertifiedKey(const TlsFiles& files) {
 
 int SelectHttp(SSL*, const unsigned char** out, unsigned char* out_size, const unsigned char* offered,
                unsigned int offered_size, void*) {
-  static constexpr unsigned char kHttp[] = "\x08http/1.1";
+  static constexpr unsigned char kHttp[] = "\x08http/1.1\x02h2";
   const int result = SSL_select_next_proto(const_cast<unsigned char**>(out), out_size, kHttp,
                                            sizeof(kHttp) - 1, offered, offered_size);
   return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
@@ -82,7 +83,10 @@ std::shared_ptr<SSL_CTX> MakeHttpsContext(const CertifiedKey& own) {
     SSL_CTX_add1_chain_cert(context.get(), own.certificates[i].get());
   SSL_CTX_use_PrivateKey(context.get(), ParseKey(own.key_pem).get());
   // Requests a certificate, and leaves its verification to the Gate.
-  SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, [](int, X509_STORE_CTX*) { return 1; });
+  SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
+  SSL_CTX_set_cert_verify_callback(
+      context.get(), [](X509_STORE_CTX*, void*) { return 1; }, nullptr);
+  SSL_CTX_set1_groups_list(context.get(), kSslCheapGroups);
   SSL_CTX_set_session_cache_mode(context.get(), SSL_SESS_CACHE_OFF);
   SSL_CTX_set_options(context.get(), SSL_OP_NO_TICKET);
   SSL_CTX_set_num_tickets(context.get(), 0);
@@ -271,13 +275,6 @@ std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(const TlsFiles& fi
 
 }  // namespace
 
-std::shared_ptr<grpc::ServerCredentials> MakeServerCredentials(const TlsFiles& files) {
-  grpc::experimental::TlsServerCredentialsOptions options(Watch(files));
-  options.watch_identity_key_cert_pairs();
-  options.set_cert_request_type(GRPC_SSL_REQUEST_CLIENT_CERTIFICATE_BUT_DONT_VERIFY);
-  return grpc::experimental::TlsServerCredentials(options);
-}
-
 std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files) {
   return MakeNodeCredentials(files, files.authorities);
 }
@@ -406,7 +403,6 @@ ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issu
     : files_(std::move(files)),
       self_(std::move(self)),
       issuer_(std::move(issuer)),
-      server_credentials_(MakeServerCredentials(files_)),
       https_(material.https),
       gate_(material.policy),
       not_after_unix_s_(absl::ToUnixSeconds(material.not_after)) {
@@ -421,7 +417,7 @@ std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials() const 
   return MakePeerCredentials(files_);
 }
 
-// gRPC reloads certificate and key itself.
+// gRPC's clients reload certificate and key themselves.
 bool ServerTls::Reload() {
   const absl::StatusOr<ServerMaterial> material = Read(files_, self_, issuer_.get());
   if (!material.ok()) {

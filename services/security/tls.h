@@ -1,9 +1,8 @@
-// TLS credentials for gRPC servers and clients, reloaded when their files change.
+// The TLS settings of servers and of gRPC clients, reloaded when their files change.
 #ifndef LAMPPOST_SERVICES_SECURITY_TLS_H_
 #define LAMPPOST_SERVICES_SECURITY_TLS_H_
 
 #include <grpcpp/security/credentials.h>
-#include <grpcpp/security/server_credentials.h>
 
 #include <atomic>
 #include <condition_variable>
@@ -53,7 +52,9 @@ struct ServerMaterial {
   std::optional<Identity> identity;  // Unset if the certificate has none.
   absl::Time not_after;              // Expiry of the certificate, or of its authority if that is earlier.
   std::shared_ptr<const Policy> policy;
-  std::shared_ptr<SSL_CTX> https;  // For HTTP/1.1 connections, with the same rules as MakeServerCredentials.
+  // For all protocols. Uses TLS 1.2 or later. Requests a certificate from clients, but does not verify it. A
+  // Gate authenticates the calls, because it can explain a rejection.
+  std::shared_ptr<SSL_CTX> https;
 };
 
 // Reads and checks all files, so that errors are explained here and not by a failing handshake.
@@ -74,11 +75,6 @@ absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files);
 
 // Reads at most 4 MiB; "-" is stdin. INVALID_ARGUMENT (TLS_FILE_UNUSABLE): the message names the path.
 absl::StatusOr<std::string> ReadTextFile(const std::string& path);
-
-// Uses TLS 1.2 or later. Requests a certificate from clients, but accepts every connection, with any
-// certificate or none. A Gate authenticates the calls, because it can explain a rejection. Reloads the files
-// when they change.
-std::shared_ptr<grpc::ServerCredentials> MakeServerCredentials(const TlsFiles& files);
 
 // Credentials of a node that calls other nodes: it presents its certificate and accepts those of the same
 // authorities. The caller must check the identity of each connection (PeerIdentity). Reloads the files when
@@ -146,7 +142,6 @@ class ServerTls {
   static absl::StatusOr<std::unique_ptr<ServerTls>> Open(const TlsFiles& files, const Identity& self);
   ~ServerTls();
 
-  const std::shared_ptr<grpc::ServerCredentials>& server_credentials() const { return server_credentials_; }
   std::shared_ptr<SSL_CTX> https() const {
     absl::MutexLock lock(&mutex_);
     return https_;
@@ -168,7 +163,6 @@ class ServerTls {
   const TlsFiles files_;
   const Identity self_;
   const std::unique_ptr<Issuer> issuer_;  // Null without a secret. Watch thread only.
-  const std::shared_ptr<grpc::ServerCredentials> server_credentials_;
   mutable absl::Mutex mutex_;
   std::shared_ptr<SSL_CTX> https_ ABSL_GUARDED_BY(mutex_);
   Gate gate_;
@@ -196,7 +190,7 @@ class TokenGate {
   std::optional<FileWatch> watch_;  // Last, so that it is destroyed first.
 };
 
-// Returns the identity of the other end of a call or connection, whose chain gRPC has verified.
+// Returns the identity of a called server, whose chain gRPC has verified.
 // UNAUTHENTICATED (CERTIFICATE_WITHOUT_IDENTITY) if it has none.
 absl::StatusOr<Identity> PeerIdentity(const grpc::AuthContext& context);
 

@@ -110,9 +110,11 @@ TEST_F(TlsFilesTest, LoadsTheFilesOfAServer) {
   ASSERT_TRUE(material.ok()) << material.status();
   EXPECT_EQ(material->identity->Text(), "node A");
   EXPECT_EQ(material->not_after, kFilesValid.not_after);
-  const auto ops = material->policy->Identify({Pair("lamppost://user/ops").certificate, {}}, kLoadedAt);
+  const auto ops = material->policy->Identify(
+      {Chain::Parse(Pair("lamppost://user/ops").certificate, kLoadedAt), {}}, kLoadedAt);
   EXPECT_TRUE(ops.ok()) << ops.status();
-  const auto bob = material->policy->Identify({Pair("lamppost://user/bob").certificate, {}}, kLoadedAt);
+  const auto bob = material->policy->Identify(
+      {Chain::Parse(Pair("lamppost://user/bob").certificate, kLoadedAt), {}}, kLoadedAt);
   EXPECT_EQ(ErrorReason(bob.status()), "USER_UNKNOWN");
 }
 

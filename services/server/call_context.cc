@@ -18,7 +18,8 @@ class SampledCall final : public grpc::ServerUnaryReactor {
       : guard_(guard), context_(context), count_(count) {}
 
   void OnDone() override {
-    if (!context_->IsCancelled()) guard_->CountAnswers(count_, [this] { return context_->peer(); });
+    if (!context_->IsCancelled())
+      guard_->CountAnswers(count_, [this] { return security::PeerOf(*context_); });
     delete this;
   }
 
@@ -109,7 +110,7 @@ void CallContext::Trust(const grpc::CallbackServerContext& context) const {
 
 void CallContext::CountAnswer(const grpc::CallbackServerContext& context) const {
   if (guard_ != nullptr && !context.IsCancelled())
-    guard_->CountAnswers(1, [&context] { return context.peer(); });
+    guard_->CountAnswers(1, [&context] { return security::PeerOf(context); });
 }
 
 grpc::Status CallContext::Failure(grpc::CallbackServerContext* context, const absl::Status& status,

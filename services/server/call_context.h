@@ -84,7 +84,7 @@ class CallContext {
   void Trust(const grpc::CallbackServerContext& context) const;
   // As ConnectionGuard::ProtectLink.
   std::shared_ptr<void> ProtectLink(const grpc::CallbackServerContext& context) const {
-    return guard_ == nullptr ? nullptr : guard_->ProtectLink(context.peer());
+    return guard_ == nullptr ? nullptr : guard_->ProtectLink(security::PeerOf(context));
   }
 
   // Returns OK if the caller has the right. Errors as for Gate. Call it before parsing the request.

@@ -9,7 +9,6 @@
 #include <time.h>
 
 #include <algorithm>
-#include <cstring>
 #include <functional>
 #include <tuple>
 #include <utility>
@@ -19,6 +18,7 @@
 #include "absl/time/clock.h"
 #include "services/common/host.h"
 #include "services/common/resources.h"
+#include "services/server/network_turns.h"
 
 // gperftools' malloc, if linked, keeps freed memory. glibc returns it through malloc_trim.
 extern "C" __attribute__((weak)) void MallocExtension_ReleaseFreeMemory();
@@ -54,42 +54,11 @@ absl::Duration ProcessorTime() {
 
 namespace {
 
-struct Client {
-  std::string peer;  // The address as gRPC writes it.
-  // The IPv4 address, or the first half of the IPv6 address, because one host may use all of the second half.
-  uint64_t network = 0;
-};
-
 // Returns 0 if the descriptor is not a socket.
 uint64_t CookieOf(int fd) {
   uint64_t cookie = 0;
   socklen_t size = sizeof(cookie);
   return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
-}
-
-Client ClientOf(int fd) {
-  sockaddr_storage storage = {};
-  socklen_t size = sizeof(storage);
-  if (getpeername(fd, reinterpret_cast<sockaddr*>(&storage), &size) != 0) return {};
-  if (storage.ss_family == AF_UNIX) return {absl::StrCat("unix:local:", CookieOf(fd))};
-  char host[INET6_ADDRSTRLEN] = {};
-  const auto& v4 = reinterpret_cast<const sockaddr_in&>(storage);
-  const auto& v6 = reinterpret_cast<const sockaddr_in6&>(storage);
-  const int port = ntohs(v4.sin_port);  // At the same place in both families.
-  Client client;
-  if (storage.ss_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr)) {
-    inet_ntop(AF_INET6, &v6.sin6_addr, host, sizeof(host));
-    const std::string scope = v6.sin6_scope_id == 0 ? "" : absl::StrCat("%25", v6.sin6_scope_id);
-    client.peer = absl::StrCat("ipv6:%5B", host, scope, "%5D:", port);
-    std::memcpy(&client.network, &v6.sin6_addr, sizeof(client.network));
-    return client;
-  }
-  const void* address =
-      storage.ss_family == AF_INET6 ? &v6.sin6_addr.s6_addr[12] : static_cast<const void*>(&v4.sin_addr);
-  inet_ntop(AF_INET, address, host, sizeof(host));
-  client.peer = absl::StrCat("ipv4:", host, ":", port);
-  std::memcpy(&client.network, address, sizeof(in_addr));
-  return client;
 }
 
 tcp_info InfoOf(int fd) {
@@ -152,7 +121,23 @@ void SetCork(int fd, int is_on) {
 }  // namespace
 
 std::string PeerOf(int fd) {
-  return ClientOf(fd).peer;
+  sockaddr_storage storage = {};
+  socklen_t size = sizeof(storage);
+  if (getpeername(fd, reinterpret_cast<sockaddr*>(&storage), &size) != 0) return "";
+  if (storage.ss_family == AF_UNIX) return absl::StrCat("unix:local:", CookieOf(fd));
+  char host[INET6_ADDRSTRLEN] = {};
+  const auto& v4 = reinterpret_cast<const sockaddr_in&>(storage);
+  const auto& v6 = reinterpret_cast<const sockaddr_in6&>(storage);
+  const int port = ntohs(v4.sin_port);  // At the same place in both families.
+  if (storage.ss_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr)) {
+    inet_ntop(AF_INET6, &v6.sin6_addr, host, sizeof(host));
+    const std::string scope = v6.sin6_scope_id == 0 ? "" : absl::StrCat("%25", v6.sin6_scope_id);
+    return absl::StrCat("ipv6:%5B", host, scope, "%5D:", port);
+  }
+  const void* address =
+      storage.ss_family == AF_INET6 ? &v6.sin6_addr.s6_addr[12] : static_cast<const void*>(&v4.sin_addr);
+  inet_ntop(AF_INET, address, host, sizeof(host));
+  return absl::StrCat("ipv4:", host, ":", port);
 }
 
 ConnectionGuard::ConnectionGuard(ConnectionGuardOptions options)
@@ -172,8 +157,7 @@ bool ConnectionGuard::HasCapacity() const {
 }
 
 std::string ConnectionGuard::Add(int fd, absl::string_view prefix) {
-  const Client client = ClientOf(fd);
-  const std::string name = absl::StrCat(prefix, client.peer);
+  const std::string name = absl::StrCat(prefix, PeerOf(fd));
   absl::MutexLock lock(&mutex_);
   has_new_ = true;
   has_strangers_ = true;
@@ -184,14 +168,14 @@ std::string ConnectionGuard::Add(int fd, absl::string_view prefix) {
     return "";
   }
   exempt_ -= connection.is_exempt;
-  connection = {fd, CookieOf(fd), client.network};
+  connection = {fd, CookieOf(fd), NetworkOf(fd)};
   return name;
 }
 
-absl::Time ConnectionGuard::AddedAt(absl::string_view peer) const {
+bool ConnectionGuard::IsStranger(absl::string_view peer) const {
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(peer);
-  return it == connections_.end() ? absl::InfiniteFuture() : it->second.added_at;
+  return it == connections_.end() || it->second.is_stranger;
 }
 
 void ConnectionGuard::OnCertificateRefused(absl::string_view peer) {
@@ -256,11 +240,11 @@ std::shared_ptr<void> ConnectionGuard::ProtectLink(absl::string_view peer) {
 }
 
 bool ConnectionGuard::AdmitToGrpc(int fd) {
-  const Client client = ClientOf(fd);
+  const std::string peer = PeerOf(fd);
   absl::MutexLock lock(&mutex_);
-  const auto it = connections_.find(client.peer);
+  const auto it = connections_.find(peer);
   if (it == connections_.end()) return true;  // The client has disconnected.
-  const auto offences = offences_.find(client.network);
+  const auto offences = offences_.find(it->second.network);
   const bool is_held = offences != offences_.end() && offences->second.strikes >= options_.floods.strikes_max;
   // No connection waits for more than one hold, or repeated floods would shut out all users of a proxy.
   it->second.is_grpc = !is_held || absl::Now() >= it->second.added_at + options_.floods.hold;

@@ -101,8 +101,8 @@ class ConnectionGuard {
   // other functions take as `peer`: the prefix, followed by PeerOf. Resets it if an open connection has that
   // name.
   std::string Add(int fd, absl::string_view prefix = "");
-  // Returns the time of Add, or the infinite future for an unknown connection.
-  absl::Time AddedAt(absl::string_view peer) const;
+  // Whether the client has yet to authenticate. True for an unknown connection.
+  bool IsStranger(absl::string_view peer) const;
   // Closes the connection, because its client may have a better certificate by now, and can present it only
   // on a new connection. A stranger's recent connection stays, so that the client learns the reason.
   void OnCertificateRefused(absl::string_view peer);

@@ -3,6 +3,7 @@
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/resource_quota.h>
+#include <grpcpp/security/server_credentials.h>
 #include <grpcpp/server_builder.h>
 
 #include <algorithm>
@@ -18,6 +19,7 @@
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/security/gate.h"
+#include "services/server/grpc_relay.h"
 #include "third_party/compat/grpc.h"
 
 namespace lamppost {
@@ -100,16 +102,28 @@ void SetKeepalive(const ServerOptions& options, grpc::ServerBuilder* builder) {
                               options.client_ping_interval_min_ms);
 }
 
-// Each connection needs a descriptor and some memory, about 80 KiB if it is idle and uses TLS. A node with
+// Each connection needs descriptors and some memory, about 80 KiB if it is idle and uses TLS. A node with
 // a Redis port leaves most descriptors to that port.
 ConnectionGuardOptions GuardOptions(const ServerOptions& options) {
   constexpr uint64_t kBytesForAConnection = 256 << 10;
   ConnectionGuardOptions guard;
   guard.process_bytes_max = options.process_bytes_max;
   const size_t descriptors = DescriptorsMax() / (options.on_tunnel ? 8 : 2);
-  guard.connections_max = std::min(descriptors, options.process_bytes_max / kBytesForAConnection);
+  const size_t descriptors_each = options.tls == nullptr ? 1 : GrpcRelay::kDescriptorsEach;
+  guard.connections_max =
+      std::min(descriptors / descriptors_each, options.process_bytes_max / kBytesForAConnection);
   return guard;
 }
+
+class FunctionAcceptor : public grpc::experimental::ExternalConnectionAcceptor {
+ public:
+  explicit FunctionAcceptor(std::function<void(NewConnectionParameters*)> accept)
+      : accept_(std::move(accept)) {}
+  void HandleNewConnection(NewConnectionParameters* connection) override { accept_(connection); }
+
+ private:
+  const std::function<void(NewConnectionParameters*)> accept_;
+};
 
 }  // namespace
 
@@ -136,16 +150,23 @@ Server::~Server() {
   Drain(0);
 }
 
+Listener::Acceptor Server::Relayed(Listener::Acceptor inner, Transport transport) {
+  using Parameters = FunctionAcceptor::NewConnectionParameters;
+  return std::make_unique<FunctionAcceptor>(
+      [this, inner = std::shared_ptr(std::move(inner)), transport](Parameters* outer) {
+        const auto accept = [inner, listener_fd = outer->listener_fd](int fd) {
+          Parameters connection;
+          connection.listener_fd = listener_fd;
+          connection.fd = fd;
+          inner->HandleNewConnection(&connection);
+        };
+        const std::string peer = PeerOf(outer->fd);
+        const auto tls = transport == Transport::kTls ? options_.tls->https() : nullptr;
+        guard_.SetCloser(peer, relay_->Serve(outer->fd, peer, tls, accept));
+      });
+}
+
 void Server::Build() {
-  Listener::Acceptors acceptors;
-  std::shared_ptr<grpc::ServerCredentials> credentials = grpc::InsecureServerCredentials();
-  if (options_.tls != nullptr) {
-    credentials = options_.tls->server_credentials();
-    options_.tls->gate()->set_connections({std::bind_front(&ConnectionGuard::AddedAt, &guard_),
-                                           std::bind_front(&ConnectionGuard::OnCertificateRefused, &guard_)});
-    plain_text_refusal_ = std::make_unique<PlainTextRefusal>(options_.refuse_plain_text);
-    acceptors.plain_text = plain_text_refusal_->TakeAcceptor();
-  }
   // Global, and may be called any number of times.
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
 
@@ -155,11 +176,24 @@ void Server::Build() {
   SetInterceptors(options_, &builder);
   for (const ServedService& served : options_.services) builder.RegisterService(served.service);
   builder.RegisterService(&health_);
-  (options_.tls != nullptr ? acceptors.tls : acceptors.plain_text) =
-      builder.experimental().AddExternalConnectionAcceptor(
-          grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD, credentials);
+  Listener::Acceptor acceptor = builder.experimental().AddExternalConnectionAcceptor(
+      grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD,
+      grpc::InsecureServerCredentials());
   server_ = builder.BuildAndStart();
   if (server_ == nullptr) return;
+  Listener::Acceptors acceptors;
+  if (options_.tls == nullptr) {
+    acceptors.plain_text = std::move(acceptor);
+  } else {
+    security::Gate* const gate = options_.tls->gate();
+    gate->set_on_certificate_refused(std::bind_front(&ConnectionGuard::OnCertificateRefused, &guard_));
+    relay_ =
+        std::make_unique<GrpcRelay>(gate, RelayHooks{std::bind_front(&ConnectionGuard::IsStranger, &guard_),
+                                                     std::bind_front(&ClosingLog::Add, guard_.log())});
+    plain_text_refusal_ = std::make_unique<PlainTextRefusal>(options_.refuse_plain_text);
+    acceptors.plain_text = Relayed(plain_text_refusal_->TakeAcceptor(), Transport::kPlainText);
+    acceptors.tls = Relayed(std::move(acceptor), Transport::kTls);
+  }
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
   http_ = std::make_unique<HttpGateway>(GatewayOptions(), server_->InProcessChannel(arguments));
@@ -185,8 +219,7 @@ HttpGatewayOptions Server::GatewayOptions() {
   gateway.hooks.hold = std::bind_front(&UnreadAnswers::Hold, unread_answers_);
   gateway.hooks.on_limit = std::bind_front(&ClosingLog::Add, guard_.log());
   gateway.hooks.authenticate = [this, gate = gateway.gate](const HttpRequest& head) {
-    if (gate != nullptr && !gate->Recognizes(head.Header("authorization"), head.certificates, head.peer))
-      return false;
+    if (gate != nullptr && !gate->Recognizes(head.Header("authorization"), head.certificates)) return false;
     guard_.Trust([&head] { return head.peer; });
     return true;
   };
@@ -223,17 +256,20 @@ void Server::Drain(int64_t deadline_ms) {
   if (server_ == nullptr) return;
   if (options_.on_drain) options_.on_drain();
   listener_->Stop();
+  if (relay_ != nullptr) relay_->StopAccepting();
   const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(deadline_ms);
   // First, because Shutdown cancels calls from within the process at once. Their clients still get an answer.
   http_->server()->Drain(deadline_ms - kSendMs);
   http_->StopCalling();
   server_->Shutdown(deadline);
+  plain_text_refusal_.reset();
   http_->server()->Drain(kSendMs);
+  if (relay_ != nullptr) relay_->AwaitEnd(kSendMs);
   guard_.DropClosers();
+  relay_.reset();
   http_.reset();
   server_.reset();
   listener_.reset();
-  plain_text_refusal_.reset();
 }
 
 }  // namespace lamppost

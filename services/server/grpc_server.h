@@ -30,6 +30,8 @@
 
 namespace lamppost {
 
+class GrpcRelay;
+
 struct ServedService {
   grpc::Service* service;  // Must outlive the Server.
   std::string full_name;   // As in the proto: KvService::service_full_name().
@@ -104,6 +106,8 @@ class Server {
 
  private:
   void Build();
+  // Returns an acceptor that passes its connections to `inner` through relay_.
+  Listener::Acceptor Relayed(Listener::Acceptor inner, Transport transport);
   HttpGatewayOptions GatewayOptions();
 
   const ServerOptions options_;
@@ -114,6 +118,7 @@ class Server {
   std::unique_ptr<Listener> listener_;
   std::unique_ptr<PlainTextRefusal> plain_text_refusal_;
   std::unique_ptr<HttpGateway> http_;
+  std::unique_ptr<GrpcRelay> relay_;  // Null without TLS.
   absl::Mutex drain_mu_;
   std::unique_ptr<grpc::Server> server_;
   bool drained_ ABSL_GUARDED_BY(drain_mu_) = false;

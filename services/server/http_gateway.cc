@@ -85,11 +85,17 @@ std::function<void()> HttpGateway::Call(HttpRequest request, const HttpExchange&
         TextAnswer(413, absl::StrCat("A health check has at most ", kHealthBodyBytesMax, " bytes.\n")));
     return nullptr;
   }
-  const bool is_admitted =
-      is_health || options_.gate == nullptr ||
-      options_.gate->Recognizes(request.Header("authorization"), request.certificates, request.peer);
-  auto context = std::make_shared<grpc::ClientContext>();
-  security::AttachOrigin(request.peer, request.certificates, context.get());
+  const bool is_admitted = is_health || options_.gate == nullptr ||
+                           options_.gate->Recognizes(request.Header("authorization"), request.certificates);
+  struct Origin {
+    std::shared_ptr<void> enrollment;
+    grpc::ClientContext context;
+  };
+  const auto origin = std::make_shared<Origin>();
+  const std::string alias = security::NewAlias(request.peer);
+  if (options_.gate != nullptr) origin->enrollment = options_.gate->Enroll(alias, request.certificates);
+  security::AttachAlias(alias, &origin->context);
+  std::shared_ptr<grpc::ClientContext> context(origin, &origin->context);
   const RequestBody body = is_admitted ? RequestBody::kForward : RequestBody::kWithhold;
   if (!IsShort(request)) return caller_.Call(std::move(request), exchange, stub_, std::move(context), body);
   return caller_.CallShort(*options_.page.short_form, std::move(request), exchange, stub_, std::move(context),

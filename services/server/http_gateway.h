@@ -38,7 +38,7 @@ struct HttpGatewayOptions {
   PlainHttp plain_http = PlainHttp::kServe;
   // The gate of the services; null if they have none. The gateway translates no request of a caller that the
   // gate does not recognise, except for health checks. Must outlive the gateway.
-  const security::Gate* gate = nullptr;
+  security::Gate* gate = nullptr;
   std::vector<std::string> allowed_origins;  // Sites whose pages can call the server, besides its own pages.
   uint64_t process_bytes_max = UINT64_MAX;   // The bodies of requests may take a share of this memory.
   size_t body_bytes_max = kConnectBodyBytesMax;  // At most HttpLimits::large_bodies_bytes_max.

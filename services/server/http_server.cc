@@ -34,6 +34,7 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
 #include "services/server/byte_stream.h"
+#include "services/server/handshake_thread.h"
 #include "services/server/object_scanner.h"
 
 namespace lamppost {
@@ -174,11 +175,11 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
         framing_(common->limits.accepts_bare_json ? Framing::kUndecided : Framing::kHttp),
         input_(common->limits.header_bytes_max) {}
 
-  void Start() {
+  void Start(HandshakeThread* handshakes) {
     Limit(common_->limits.request_ms);
-    stream_.Handshake([self = shared_from_this()](error_code error) {
+    stream_.Handshake(handshakes, [self = shared_from_this()](error_code error) {
+      if (const char* const why = self->stream_.refusal()) return self->CloseForLimit(400, why);
       if (error) return self->Close();
-      self->certificates_ = self->stream_.Certificates();
       self->has_handshake_ = true;
       self->Await();
     });
@@ -221,10 +222,9 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     state_ = State::kClosed;
     ++exchange_;
     body_bytes_.reset();
-    error_code ignored;
     timer_.cancel();
     probe_timer_.cancel();
-    stream_.socket().close(ignored);
+    stream_.Close();
     if (const auto on_disconnect = std::exchange(on_disconnect_, nullptr)) on_disconnect();
     for (const Part& part : std::exchange(unsent_, {})) part.next();
     on_close_();
@@ -483,7 +483,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   void AddOrigin() {
     request_.peer = peer_;
-    request_.certificates = certificates_;
+    request_.certificates = stream_.certificates();
     request_.is_encrypted = stream_.is_encrypted();
   }
 
@@ -576,7 +576,6 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   const std::string peer_;
   const Common* const common_;
   const std::function<void()> on_close_;
-  std::string certificates_;
   State state_ = State::kReading;
   Framing framing_;
   InputBuffer input_;
@@ -677,7 +676,7 @@ struct HttpServer::State {
           connections.erase(number);
         });
     connections[number] = connection;
-    asio::post(context, [connection] { connection->Start(); });
+    asio::post(context, [this, connection] { connection->Start(&handshakes); });
     return connection;
   }
 
@@ -693,6 +692,7 @@ struct HttpServer::State {
   const HttpConnection::Common common;
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work = asio::make_work_guard(context);
+  HandshakeThread handshakes{/*gate=*/nullptr};
   std::vector<Port> ports;  // Fixed once connections are accepted.
   absl::Mutex mutex;
   uint64_t last_connection ABSL_GUARDED_BY(mutex) = 0;

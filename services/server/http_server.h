@@ -1,8 +1,9 @@
 // Serves HTTP/1.1 with or without TLS. Boost.Beast reads the requests.
 //
-// One thread serves all connections. No client can delay the others: requests have limits of size and time,
-// and each answer is sent only as fast as its client reads it. The requests of a connection are handled one
-// after the other. A client can send any number of them ahead, and can then close its sending side.
+// One thread serves all connections, and another runs their handshakes. No client can delay the others:
+// requests have limits of size and time, and each answer is sent only as fast as its client reads it. The
+// requests of a connection are handled one after the other. A client can send any number of them ahead, and
+// can then close its sending side.
 //
 // A server can also accept "bare JSON": a connection that begins with "{" carries JSON objects without HTTP
 // around them. Each object is a POST to "/", and only the body of its answer is sent. A message that is no
@@ -21,6 +22,8 @@
 #include <string>
 #include <utility>
 
+#include "services/security/chain.h"
+
 namespace lamppost {
 
 struct HttpRequest {
@@ -31,7 +34,7 @@ struct HttpRequest {
   std::string body;
   std::shared_ptr<const void> body_bytes;  // While it exists, the body counts in large_bodies_bytes_max.
   std::string peer;                        // As given to HttpServer::Serve.
-  std::string certificates;                // Of the client (PEM), not verified; empty: none.
+  security::Chain certificates;            // Of the client.
   bool is_encrypted = false;
 
   // Returns an empty string if the header is missing.

@@ -300,7 +300,7 @@ TEST_F(Http, RejectsCallersWithoutCredentialsBeforeItReadsTheirJson) {
   EXPECT_EQ(call(check, DeepWrite()).status, 413);
 }
 
-// The gateway passes the client's certificates to gRPC as metadata.
+// The gateway passes an alias of the client to gRPC as metadata.
 TEST_F(Http, GrpcClientsCannotPassCertificatesOfOthers) {
   TlsDirectory tls;
   ASSERT_OK(tls.Init({"node/A=127.0.0.1", "node/B=127.0.0.1", "user/ops=admin"}));
@@ -313,7 +313,7 @@ TEST_F(Http, GrpcClientsCannotPassCertificatesOfOthers) {
   const auto stub = kv::v1::KvService::NewStub(client->channel());
   grpc::ClientContext context;
   context.AddMetadata("lamppost-origin-key", "guess");
-  context.AddMetadata("lamppost-origin-certificates-bin", tls.Text("user-ops.crt"));
+  context.AddMetadata("lamppost-origin-alias", "guess");
   kv::v1::GetRequest request;
   request.set_key("x");
   kv::v1::GetResponse response;

@@ -65,13 +65,15 @@ def tls_context(authorities, pair=(), protocols=()):
 
 
 class SecretPairTest(ServerTest):
+    patience = PATIENT
+
     def start_servers(self, environment=None):
         self.secret = new_secret()
         access = self.folder() / "access"
         self.token = PROGRAMS.run("secret", "user", access, "app", "read,write").strip()
         options = ["--listen", "127.0.0.1", "--secret-file", "secret"]
         self.witness = self.enterContext(Node("W", *options, environment=environment))
-        options += ["--access-file", access, "--redis-witness", f"https://{self.witness.address}", *PATIENT]
+        options += ["--access-file", access, "--redis-witness", f"https://{self.witness.address}", *self.patience]
         self.nodes = [self.enterContext(RedisNode(node_id, *options, environment=environment)) for node_id in "AB"]
         self.servers = [self.witness, *self.nodes]
         for node in self.nodes:

@@ -59,10 +59,11 @@ TEST_F(TlsDirectoryTest, CreatesCredentialsThatAServerAccepts) {
   const auto material = security::ReadServerFiles(Files("node-A"));
   ASSERT_TRUE(material.ok()) << material.status();
   EXPECT_EQ(material->identity->Text(), "node A");
-  const auto by_certificate = material->policy->Identify({Text("user-ops.crt"), {}}, kNow);
+  const auto by_certificate =
+      material->policy->Identify({security::Chain::Parse(Text("user-ops.crt"), kNow), {}}, kNow);
   EXPECT_TRUE(by_certificate->roles.May(security::Right::kAdmin));
   const std::string token(absl::StripSuffix(Text("user-ops.token"), "\n"));
-  EXPECT_EQ(material->policy->Identify({"", token}, kNow)->identity.Text(), "user ops");
+  EXPECT_EQ(material->policy->Identify({{}, token}, kNow)->identity.Text(), "user ops");
 }
 
 TEST_F(TlsDirectoryTest, OnlyTheOwnerCanReadSecrets) {

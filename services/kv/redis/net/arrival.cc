@@ -18,6 +18,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/redis/net/port.h"
 #include "services/kv/redis/protocol/preamble.h"
@@ -31,6 +32,7 @@ using boost::system::error_code;
 
 constexpr std::chrono::seconds kGreetingTime{10};
 static_assert(NextHop::kIdleTime < kGreetingTime, "the node that has opened an idle tunnel closes it first");
+static_assert(3 * security::TlsScreen::kChainBytesMax / 2 < kPreambleBytesMax, "a chain fits as PEM");
 // The pause between two attempts doubles from the first to the second of these. A new route ends it.
 constexpr uint64_t kRetryMinMs = 10;
 constexpr uint64_t kRetryMaxMs = 500;
@@ -60,8 +62,7 @@ class Arrival final : public Channel {
     if (std::exchange(is_closed_, true)) return;
     EndIdle();
     if (stage_ == Stage::kOpening) cancel_opening_();
-    error_code ignored;
-    inbound_.stream->socket().close(ignored);
+    inbound_.stream->Close();
     timer_.cancel();
   }
 
@@ -85,6 +86,7 @@ class Arrival final : public Channel {
   auto Then(void (Arrival::*next)()) {
     return [self = Share(this), next](error_code error, auto...) {
       self->port_->CheckPause();
+      if (const char* const why = self->inbound_.stream->refusal()) self->CloseForLimit(why);
       if (error) self->Close();
       if (!self->is_closed_) ((*self).*next)();
     };
@@ -114,13 +116,11 @@ class Arrival final : public Channel {
 
   void GreetClient() {
     if (first_byte_ == kTlsHandshake) inbound_.stream->UseTls(port_->tls()->https().get());
-    inbound_.stream->Handshake(Then(&Arrival::TakeCertificates));
+    inbound_.stream->Handshake(port_->handshakes(), Then(&Arrival::TakeCertificates));
   }
 
   void TakeCertificates() {
-    inbound_.certificates = inbound_.stream->Certificates();
-    if (inbound_.certificates.size() > kPreambleBytesMax / 2)
-      return CloseForLimit(absl::StrCat("its certificates have more than ", kPreambleBytesMax / 2, " bytes"));
+    inbound_.certificates = inbound_.stream->certificates();
     EndGreeting();
   }
 
@@ -129,7 +129,7 @@ class Arrival final : public Channel {
       return CloseForLimit("a tunnel must use TLS if and only if this node has a certificate");
     LimitGreeting();
     if (port_->tls() != nullptr) inbound_.stream->UseTls(port_->tls()->https().get());
-    inbound_.stream->Handshake(Then(&Arrival::ReadPreamble));
+    inbound_.stream->Handshake(port_->handshakes(), Then(&Arrival::ReadPreamble));
   }
 
   void AwaitNextClient() {
@@ -169,7 +169,7 @@ class Arrival final : public Channel {
     if (IsCutOff()) return Close();
     if (is_verified) {
       inbound_.peer = std::move(preamble->client);
-      inbound_.certificates = std::move(preamble->certificates);
+      inbound_.certificates = security::Chain::Parse(preamble->certificates, absl::Now());
     }
     TakeSeat();
     EndGreeting();
@@ -179,10 +179,21 @@ class Arrival final : public Channel {
     // The error for a member's client goes through the tunnel like any reply.
     if (inbound_.seat == nullptr) return AnswerMember(&Arrival::Refuse);
     // Such a client need not send anything, or may begin with a command that blocks.
-    if (!inbound_.certificates.empty() &&
-        port_->hub()->options.gate->Identify({inbound_.certificates, std::nullopt}, inbound_.peer).ok())
-      Trust();
+    if (!inbound_.certificates.empty() && CheckCertificates().ok()) Trust();
     inbound_.is_for_sentinel ? Leave() : Proceed();
+  }
+
+  // REQUIRES: the client has certificates.
+  absl::Status CheckCertificates() const {
+    return port_->hub()
+        ->options.gate->Identify({inbound_.certificates, std::nullopt}, inbound_.peer)
+        .status();
+  }
+
+  // The primary parses them on the thread of its clients, so it does not get those of a stranger.
+  std::string CertificatesToForward() const {
+    if (inbound_.certificates.empty() || absl::IsUnauthenticated(CheckCertificates())) return "";
+    return inbound_.certificates.Pem();
   }
 
   void Refuse() { inbound_.stream->Write(kNoSeatError, Then(&Arrival::Linger)); }
@@ -210,7 +221,7 @@ class Arrival final : public Channel {
     stage_ = Stage::kOpening;
     const Options& options = port_->hub()->options;
     const Preamble preamble = {options.cluster, route_.cluster_id, options.node_id,
-                               route_.peer_id,  inbound_.peer,     inbound_.certificates};
+                               route_.peer_id,  inbound_.peer,     CertificatesToForward()};
     cancel_opening_ = port_->next_hop()->Open(
         preamble,
         [self = Share(this)](std::unique_ptr<ClientStream> stream) { self->OnOpened(std::move(stream)); });

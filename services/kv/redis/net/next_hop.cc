@@ -47,7 +47,7 @@ std::vector<asio::ip::tcp::endpoint> EndpointsOf(const std::vector<std::string>&
 
 std::string CertifiedNode(ByteStream* stream, security::Gate* gate, const std::string& peer) {
   const absl::StatusOr<security::Caller> caller =
-      gate->Identify({stream->Certificates(), std::nullopt}, peer);
+      gate->Identify({stream->certificates(), std::nullopt}, peer);
   return caller.ok() && caller->identity.kind == security::Identity::Kind::kNode ? caller->identity.name : "";
 }
 

@@ -151,7 +151,7 @@ void Port::Run() {
   const auto work = boost::asio::make_work_guard(context_);
   Refresh();
   if (hub_.options.sentinel) PollSentinelWatch();
-  // A long queue, such as thousands of TLS handshakes, delays Tick, but is no pause.
+  // A long queue, such as thousands of new clients, delays Tick, but is no pause.
   while (context_.run_one() > 0) CheckPause();
 }
 

@@ -45,6 +45,7 @@
 #include "services/kv/redis/session/hub.h"
 #include "services/security/tls.h"
 #include "services/server/connection_guard.h"
+#include "services/server/handshake_thread.h"
 
 namespace lamppost::kv::redis {
 
@@ -70,7 +71,7 @@ struct Inbound {
   std::unique_ptr<ClientStream> stream;
   std::string name;                           // From ConnectionGuard::Add.
   std::string peer;                           // The client's address as gRPC writes it.
-  std::string certificates = {};              // Of the client (PEM), not verified.
+  security::Chain certificates = {};          // Of the client.
   std::string member = {};                    // The node that has passed the connection on. Empty: none.
   bool is_for_sentinel = false;               // It has arrived at the Sentinel port.
   std::shared_ptr<const uint64_t> seat = {};  // Its number. Frees the seat when it is destroyed.
@@ -134,6 +135,7 @@ class Port {
   Hub* hub() { return &hub_; }
   const security::ServerTls* tls() const { return tls_; }
   ConnectionGuard* guard() const { return guard_; }
+  HandshakeThread* handshakes() { return &handshakes_; }
   size_t channel_count() const { return channel_count_; }  // Without idle tunnels.
   // As Poster.
   void Post(uint64_t delay_ms, std::function<void()> work);
@@ -198,6 +200,7 @@ class Port {
   std::deque<SocketThread> socket_threads_;
   size_t socket_turn_ = 0;
   Hub hub_;
+  HandshakeThread handshakes_{hub_.options.gate};
   std::set<Channel*> channels_;
   std::set<Channel*> idle_tunnels_;  // A part of channels_.
   std::atomic<size_t> channel_count_{0};

@@ -3,15 +3,13 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
 #include "services/kv/redis/commands/command.h"
 
 namespace lamppost::kv::redis {
 
-Login::Login(security::Gate* gate, std::string peer, std::string certificates)
+Login::Login(security::Gate* gate, std::string peer, security::Chain certificates)
     : gate_(gate), peer_(std::move(peer)) {
   credentials_.certificates = std::move(certificates);
-  credentials_.connected_at = [now = absl::Now()] { return now; };
   Reset();
 }
 
@@ -38,7 +36,7 @@ bool Login::Refresh() {
 // A token names its user, so the client may also call itself "default", as clients without a user name do.
 bool Login::Authenticate(absl::string_view user, const std::string& token) {
   if (gate_ == nullptr) return user == "default";
-  const absl::StatusOr<security::Caller> caller = gate_->Identify({"", token}, peer_);
+  const absl::StatusOr<security::Caller> caller = gate_->Identify({security::Chain(), token}, peer_);
   if (!caller.ok() || (user != "default" && user != caller->identity.name)) return false;
   credentials_.token = token;
   Identify().IgnoreError();

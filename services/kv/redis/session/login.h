@@ -15,8 +15,8 @@ namespace lamppost::kv::redis {
 class Login {
  public:
   // Without a gate, the client has full access. The gate must outlive this object. peer: the client's address
-  // for the log. certificates: those of the client (PEM), not verified; may be empty.
-  Login(security::Gate* gate, std::string peer, std::string certificates);
+  // for the log. certificates: those of the client; may be empty.
+  Login(security::Gate* gate, std::string peer, security::Chain certificates);
 
   // Follows changes of the users and the authorities. Returns false if the client has just lost its login
   // because its certificate is no longer accepted.

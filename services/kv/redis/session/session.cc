@@ -18,7 +18,7 @@ constexpr uint64_t kFirstCountPollMs = 100;
 
 }  // namespace
 
-Session::Session(Hub* hub, Transport* transport, SocketInfo socket, std::string certificates,
+Session::Session(Hub* hub, Transport* transport, SocketInfo socket, security::Chain certificates,
                  uint64_t route_version)
     : hub_(hub),
       transport_(transport),

@@ -56,7 +56,7 @@ class Session {
   enum class Phase { kOpen, kDraining, kFailing, kEnded };
 
   // certificates: as for Login. Both pointers must outlive the session.
-  Session(Hub* hub, Transport* transport, SocketInfo socket, std::string certificates,
+  Session(Hub* hub, Transport* transport, SocketInfo socket, security::Chain certificates,
           uint64_t route_version);
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;

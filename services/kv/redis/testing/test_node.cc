@@ -118,7 +118,7 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
   explicit Connection(TestNode* node)
       : node_(node),
         session_(std::make_shared<Session>(node->hub(), this, SocketInfo{"ipv4:127.0.0.1:1"},
-                                           /*certificates=*/"", /*route_version=*/0)) {
+                                           security::Chain(), /*route_version=*/0)) {
     ++node_->sessions_;
   }
   ~Connection() override { --node_->sessions_; }

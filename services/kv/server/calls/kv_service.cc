@@ -86,18 +86,15 @@ absl::StatusOr<std::optional<RecordView>> FindRecord(const StoreReader& store, c
 }
 
 // A node has no right to write, except for its record at a witness. For that record, its right to read
-// suffices. The gate then verifies the certificate, provided that no token takes its place.
+// suffices.
 Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerContext& context,
                  const grpc::ByteBuffer& in) {
   constexpr size_t kWitnessWriteBytesMax = 1024;
   if (node_context.gate() == nullptr || !node_context.may_be_witness() ||
-      in.Length() > kWitnessWriteBytesMax || context.client_metadata().contains("authorization") ||
-      context.auth_context() == nullptr)
+      in.Length() > kWitnessWriteBytesMax || !node_context.gate()->IsNode(context))
     return Right::kWrite;
   v1::PutRequest request;
-  if (!ParseMessage(in, &request).ok() || !IsWitnessWrite(request)) return Right::kWrite;
-  const absl::StatusOr<security::Identity> claimed = security::PeerIdentity(*context.auth_context());
-  return claimed.ok() && claimed->kind == security::Identity::Kind::kNode ? Right::kRead : Right::kWrite;
+  return ParseMessage(in, &request).ok() && IsWitnessWrite(request) ? Right::kRead : Right::kWrite;
 }
 
 }  // namespace
