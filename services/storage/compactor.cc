@@ -170,26 +170,9 @@ uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
   const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
   is_losing_room_ = std::exchange(free_bytes_, free_bytes) > free_bytes + kCommitRoomBytes && !is_busy;
   is_full_ = usable_bytes < reserve_bytes;
-  if (timing_ == Timing::kEarly) {
-    MeasureCapacity(free_bytes, reserve_bytes);
-    if (!is_full_) ConsiderEarlyCompaction(least_bytes - std::min(least_bytes, reserve_bytes));
-  }
+  if (timing_ == Timing::kEarly && !is_full_)
+    ConsiderEarlyCompaction(least_bytes - std::min(least_bytes, reserve_bytes));
   return usable_bytes;
-}
-
-// The files that a compaction is writing or has just replaced count neither as free nor as part of the store.
-// So a single measurement can be far too low.
-void Compactor::MeasureCapacity(uint64_t free_bytes, uint64_t reserve_bytes) {
-  using Properties = rocksdb::DB::Properties;
-  constexpr std::chrono::seconds kPeriod(5);
-  if (const auto now = std::chrono::steady_clock::now(); now >= period_end_) {
-    period_end_ = now + kPeriod;
-    capacities_ = {0, capacities_[0]};
-  }
-  uint64_t bytes = free_bytes + PropertyOf(db_, Properties::kLiveSstFilesSize) +
-                   PropertyOf(db_, Properties::kCurSizeAllMemTables);
-  bytes -= std::min(bytes, reserve_bytes);
-  capacities_[0] = std::max(capacities_[0], bytes - std::min(bytes / 2, kRoomBytesMax));
 }
 
 // With more room, RocksDB's own compactions come in time. A committed byte takes room twice: in the store,

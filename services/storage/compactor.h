@@ -5,8 +5,6 @@
 #ifndef LAMPPOST_SERVICES_STORAGE_COMPACTOR_H_
 #define LAMPPOST_SERVICES_STORAGE_COMPACTOR_H_
 
-#include <algorithm>
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -68,16 +66,12 @@ class Compactor {
   // than reserve_bytes. The result is then lower by a 16th of the reserve, so that the state does not flap.
   // Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
-  // The size of the store at which the disk counts as full, as of the latest CheckSpace. Follows other files
-  // on the disk within ten seconds. Committing thread only. REQUIRES: Timing::kEarly.
-  uint64_t capacity_bytes() const { return std::max(capacities_[0], capacities_[1]); }
 
  private:
   void Run();
   void CompactAll();
   void Reclaim();
   bool IsReplacingFiles();
-  void MeasureCapacity(uint64_t free_bytes, uint64_t reserve_bytes);
   void ConsiderEarlyCompaction(uint64_t room_bytes);
   // Returns false once the compactor is being destroyed. Ends early if a full disk is worth compacting.
   bool Sleep(absl::Duration duration);
@@ -102,9 +96,6 @@ class Compactor {
   std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.
-  // The highest results of the present period and of the previous one. Committing thread only.
-  std::array<uint64_t, 2> capacities_ = {};
-  std::chrono::steady_clock::time_point period_end_;
   uint64_t unslowed_bytes_ = 0;  // That may still be committed while is_cramped_. Committing thread only.
   absl::Mutex mutex_;
   std::atomic<bool> is_cramped_{false};  // An early compaction is due or running. Changes under the mutex.

@@ -667,10 +667,6 @@ uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes)
   return compactor_->CheckSpace(free_bytes, reserve_bytes);
 }
 
-uint64_t RocksDbStorage::CapacityBytes() const {
-  return compactor_->capacity_bytes();
-}
-
 void RocksDbStorage::StopCompactions() {
   db_->SetOptions({{"disable_auto_compactions", "true"}}).PermitUncheckedError();
 }

@@ -173,8 +173,6 @@ class RocksDbStorage : public Storage {
 
   // As Compactor::CheckSpace. Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
-  // As Compactor::capacity_bytes. REQUIRES: compacts_early.
-  uint64_t CapacityBytes() const;
 
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;

@@ -119,6 +119,7 @@ class TwoHostsTest(unittest.TestCase):
     def test_changed_option_applies(self):
         self.pair.follow("Change an option")
         self.assertEqual(self.pair.redis("A", "CONFIG GET maxmemory-policy"), ["maxmemory-policy", "volatile-lru"])
+        self.assertEqual(self.pair.redis("A", "CONFIG GET maxmemory"), ["maxmemory", str(1 << 30)])
 
     def test_backups_of_redis_fail_as_the_page_warns(self):
         self.assertRegex(self.pair.redis("A", "BGSAVE")[0], "^ERR")

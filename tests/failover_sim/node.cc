@@ -97,7 +97,6 @@ void Node::Start(RedisMode mode) {
   node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
   replica_ = node_->replica();
   failover_ = node_->failover();
-  replica_->SetCapacityBytes(setup.capacity_bytes);
   route_ = std::make_unique<PublishedRoute>();
   node_->Start({.now_us = [this] { return 1000 * MonotonicMs(); },
                 .has_unconfirmed = [this] { return route_->HasUnconfirmed(); }});

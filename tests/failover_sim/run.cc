@@ -11,10 +11,11 @@ constexpr uint64_t kRunEventsMax = 3'000'000;
 
 void DrawEviction(sim::Random random, Setup* setup) {
   using enum EvictionPolicy;
-  setup->eviction = {.policy = random.Pick({kAllKeysLru, kAllKeysLru, kVolatileLru, kVolatileTtl}),
-                     .live_bytes_max = random.Pick<uint64_t>({kReachableBytesMax, 1 << 30, 1 << 30}),
+  const EvictionPolicy policy = random.Pick({kAllKeysLru, kAllKeysLru, kVolatileLru, kVolatileTtl});
+  setup->eviction = {.policy = policy,
+                     .live_bytes_max = policy == kAllKeysLru ? random.Pick<uint64_t>({1600, 6000, 16'000})
+                                                             : kReachableBytesMax,
                      .visits_max = random.Pick<size_t>({10, 8192})};
-  setup->capacity_bytes = random.Pick<uint64_t>({4000, 15'000, 40'000});
 }
 
 Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {

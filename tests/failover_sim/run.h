@@ -104,7 +104,6 @@ struct Setup {
   uint64_t undo_group_bytes = 4u << 20;
   bool has_long_undos = false;  // An undo of several groups outlasts every timer.
   EvictionOptions eviction;
-  uint64_t capacity_bytes = UINT64_MAX;  // See Replica::SetCapacityBytes.
 
   uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
   bool HasCuts() const { return weather == Weather::kCuts || weather == Weather::kChaos; }

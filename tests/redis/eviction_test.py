@@ -1,12 +1,14 @@
 """The limit of the live data, as a Redis client and an operator see it.
 
-$CACHE_DISK_MB is the size of each small disk, which then takes ten times as much data. Set it to 500 for a long run.
+$CACHE_DISK_MB is the size of each small disk, which then takes ten times as much data. Set it to 500 for a long run,
+with a limit of 80 MB.
 """
 
 import itertools
 import os
 import random
 import re
+import shutil
 
 from tests.redis.health_test import LIBC, enter_mount_namespace
 from tests.redis.resp import NULL_ARRAY
@@ -83,6 +85,12 @@ class LimitTest(ServerTest):
         self.assertEqual(client.call("MGET", "a:redis", "a:grpc", "a:unread"), [b"1", b"1", None])
         self.assertEqual(node.post("lamppost.kv.v1.KvService/Get", key="a:redis")["version"], version)
 
+    def test_the_log_says_that_a_policy_needs_a_limit(self):
+        node = self.start_node(POLICY, "allkeys-lru")
+        wait_for("the warning", lambda: f"{POLICY} allkeys-lru evicts nothing" in node.log())
+        self.assertEqual(self.connect(node).call("CONFIG", "GET", "maxmemory*"),
+                         [b"maxmemory", b"0", b"maxmemory-policy", b"allkeys-lru"])
+
     def test_a_job_queue_beside_a_cache_loses_no_job(self):
         nodes = self.start_pair(LIMIT, DISK_BYTES // 20, POLICY, "volatile-lru")
         client = self.connect(wait_until_in_sync(*nodes))
@@ -145,10 +153,40 @@ class NodeOnSmallDisk(RedisNode):
         LIBC.umount(bytes(self.data))
 
 
+class FullDiskTest(ServerTest):
+    def start_on_small_disk(self, *options):
+        enter_mount_namespace()
+        [node] = self.enterContext(cluster("A", *options, kind=NodeOnSmallDisk))
+        return node, self.connect(wait_until_in_sync(node))
+
+    def test_another_file_evicts_nothing(self):
+        node, client = self.start_on_small_disk(LIMIT, DISK_BYTES // 4, POLICY, "allkeys-lru")
+        logins = DISK_BYTES // 20 // VALUE_BYTES
+        client.pipeline(*(("SET", f"login:{login}", os.urandom(VALUE_BYTES)) for login in range(logins)))
+        self.assertNotIn("has room for only", node.cli("health"))
+        with open(node.data / "other", "wb") as other:
+            os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(node.data).free - DISK_BYTES // 4)
+            wait_for("health to warn", lambda: "has room for only" in node.cli("health"))
+            os.posix_fallocate(other.fileno(), os.path.getsize(other.name), DISK_BYTES // 8)
+            wait_for("a full disk", lambda: "MISCONF" in str(client.call("SET", "login:0", 1)))
+        os.remove(other.name)
+        wait_for("room", lambda: client.call("SET", "login:0", 1) == "OK")
+        self.assertEqual((client.call("DBSIZE"), number(client, "evicted_keys")), (logins, 0))
+
+    def test_a_lock_stays_below_the_limit(self):
+        _, client = self.start_on_small_disk(LIMIT, DISK_BYTES // 4, POLICY, "volatile-lru")
+        for _ in range(DISK_BYTES // 5 // VALUE_BYTES // 50):
+            client.call("RPUSH", "jobs", *(os.urandom(VALUE_BYTES) for _ in range(50)))
+        self.assertGreater(number(client, "used_memory"), DISK_BYTES // 5)
+        replies = [client.call("SET", "lock", holder, "NX", "EX", 600) for holder in range(20)]
+        self.assertEqual(replies, ["OK"] + [None] * 19)
+
+
 class SmallDiskTest(ServerTest):
     def setUp(self):
         enter_mount_namespace()
-        self.nodes = self.enterContext(cluster("AB", POLICY, "allkeys-lru", kind=NodeOnSmallDisk))
+        self.nodes = self.enterContext(cluster("AB", LIMIT, DISK_BYTES * 16 // 100, POLICY, "allkeys-lru",
+                                               kind=NodeOnSmallDisk))
         self.primary = wait_until_in_sync(*self.nodes)
         self.keys = (f"cache:{key * 2654435761 % 2**32:08x}" for key in itertools.count())
 

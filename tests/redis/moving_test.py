@@ -101,6 +101,12 @@ class FindingsTest(MovingTest):
         self.assertRegex(self.findings("import", self.redis, "--dry-run")["maxmemory-policy volatile-lfu"],
                          "lacks this policy.* --redis-maxmemory-policy volatile-lru")
 
+    def test_dry_run_advises_no_policy_without_a_limit(self):
+        self.source.pipeline("SET a 1", "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory 1", "GET a",
+                             "CONFIG SET maxmemory 0")
+        self.assertIn("--redis-maxmemory SIZE --redis-maxmemory-policy allkeys-lru",
+                      self.findings("import", self.redis, "--dry-run")["maxmemory-policy allkeys-lru"])
+
     def test_dry_run_names_large_strings_once_redis_has_counted_a_command_that_rewrites_them(self):
         self.source.pipeline(("SET", "filter", b"\xff" * MIB), ("SET", "page", "x" * 102_400),
                              ("SET", "small", "x" * 102_399), ("RPUSH", "list", "x" * MIB))

@@ -119,17 +119,15 @@ absl::Status Node::Start() {
   options.index_page_bytes = plan_.index_page_bytes;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.durability = plan_.durability;
-  // With the limit as a share of the disk, no write fails if nothing can go.
   options.eviction = {
       .policy = static_cast<kv::EvictionPolicy>(plan_.eviction_policy % kv::kEvictionPolicyNames.size()),
-      .live_bytes_max = UINT64_MAX,
+      .live_bytes_max = plan_.live_bytes_max,
       .visits_max = plan_.search_visits_max};
   auto node = kv::RawNode::Open(std::move(options), disk_.get());
   if (!node.ok()) return node.status();
   ++process_;
   node_ = *std::move(node);
   replica_ = node_->replica();
-  replica_->SetCapacityBytes(plan_.live_bytes_max / 2 * 5);
   replica_->ObserveMerges(
       [this](const std::string& key, const std::optional<Timestamp>& held, const kv::Version& version) {
         env_.observer->OnMerge(index_, key, held, version);

@@ -160,7 +160,7 @@ struct Plan {
   uint64_t share_ms = 0;
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
-  // The number of an EvictionPolicy, and the size of the live data beyond which it evicts keys.
+  // The number of an EvictionPolicy, and the size of the live data beyond which keys go or writes fail.
   uint64_t eviction_policy = 0;
   uint64_t live_bytes_max = 0;
   uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.

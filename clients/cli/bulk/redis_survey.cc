@@ -159,7 +159,8 @@ namespace {
 void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
   const bool is_known = policy == "noeviction" || policy == "volatile-ttl" || absl::EndsWith(policy, "-lru");
   const std::string closest = absl::StartsWith(policy, "volatile") ? "volatile-lru" : "allkeys-lru";
-  const std::string limit = bytes_max == 0 ? "" : " --redis-maxmemory " + ExactByteSize(bytes_max);
+  // A hosted Redis may hide its limit. Without one, a node would evict nothing.
+  const std::string limit = " --redis-maxmemory " + (bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max));
   report->Differs(
       absl::StrCat("maxmemory-policy ", policy),
       absl::StrCat(is_known ? "" : "a node lacks this policy; for the closest one, ", "start the nodes with",

@@ -409,6 +409,13 @@ class FindingSearch {
       warn("the nodes limit their data differently, so a fail-over can evict keys or reject writes",
            "Give all nodes the same --redis-maxmemory and --redis-maxmemory-policy.");
     }
+    if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
+      warn(absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
+                        ", but the disk of ", id, " has room for only ", RoundedByteSize(room_bytes)),
+           "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing; "
+           "see "
+           "'Eviction' in docs/redis.md.");
+    }
     if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
       warn(absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),
                         " free)"),
@@ -419,6 +426,15 @@ class FindingSearch {
                         " ahead of its wall clock, so an earlier write can win"),
            "Check the time synchronization of all hosts.");
     }
+  }
+
+  // Returns the size at which the store would fill its disk. A compaction needs room for a copy of the store,
+  // up to a limit.
+  static uint64_t RoomForData(const kv::v1::StatusResponse& status) {
+    constexpr uint64_t kCompactionBytesMax = 500'000'000;
+    uint64_t bytes = status.store_bytes() + status.disk_free_bytes();
+    bytes -= std::min(bytes, status.disk_reserve_bytes());
+    return bytes - std::min(bytes / 2, kCompactionBytesMax);
   }
 
   static std::string Duration(uint64_t ms) {

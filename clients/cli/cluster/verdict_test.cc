@@ -67,6 +67,25 @@ TEST_F(VerdictTest, NamesAReachedLimitOfTheDataAndLimitsThatDiffer) {
                 ::testing::HasSubstr("however, the nodes limit their data differently"));
 }
 
+TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {
+  const auto sentence_with = [&](uint64_t limit_mib, uint64_t free_mib_at_b) {
+    const auto status = [&](uint64_t free_mib) {
+      return absl::StrCat(in_sync_, Redis(absl::StrCat("maxmemory_bytes: ", limit_mib << 20)),
+                          " store_bytes: ", 20 << 20, " disk_reserve_bytes: ", 64 << 20,
+                          " disk_free_bytes: ", free_mib << 20);
+    };
+    return Sentence({Answer('A', "B", status(100'000)), Answer('B', "A", status(free_mib_at_b))});
+  };
+  EXPECT_THAT(sentence_with(101, 244), ::testing::StartsWith("Served and safe"));
+  EXPECT_THAT(
+      sentence_with(101, 244),
+      ::testing::ContainsRegex("--redis-maxmemory is 101.*, but the disk of B has room for only 100"));
+  EXPECT_THAT(sentence_with(8000, 8000), ::testing::HasSubstr("the disk of B has room for only"));
+  for (const std::string& sentence :
+       {sentence_with(100, 244), sentence_with(7000, 8000), sentence_with(0, 0)})
+    EXPECT_THAT(sentence, ::testing::Not(::testing::HasSubstr("however")));
+}
+
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
   EXPECT_EQ(Sentence({Answer('A', "", "damage: 'bad block'")}),
             "Served, but not safe: the store of A is damaged; A serves.");

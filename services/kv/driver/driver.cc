@@ -152,8 +152,8 @@ Durability Driver::durability() const {
   return replica_->options().durability;
 }
 
-EvictionPolicy Driver::eviction_policy() const {
-  return replica_->options().eviction.policy;
+const EvictionOptions& Driver::eviction() const {
+  return replica_->options().eviction;
 }
 
 RecentReads* Driver::recent_reads() const {
@@ -505,7 +505,6 @@ absl::Status Driver::Commit(const Output& output) {
   if (!status.ok()) return status;
   read_clock_.EndGroup();
   meter_.live_bytes.store(replica_->data_state().live_bytes, std::memory_order_relaxed);
-  meter_.live_bytes_max.store(replica_->evictor().Limit().value_or(0), std::memory_order_relaxed);
   meter_.evicted_keys.store(replica_->evictor().evicted_keys(), std::memory_order_relaxed);
   if (!output.batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
@@ -686,7 +685,6 @@ void Driver::CheckDisk() {
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
-  if (options_.capacity_bytes) replica_->SetCapacityBytes(options_.capacity_bytes());
   const bool was_full = node_->is_disk_full();
   node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes});
   if (node_->is_disk_full() == was_full) return;

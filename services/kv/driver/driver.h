@@ -100,8 +100,6 @@ struct DriverOptions {
   std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
   // Returns how many of the free bytes the store does not need for itself. Empty: all.
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
-  // Called after spare_bytes; see Replica::SetCapacityBytes. May be empty.
-  std::function<uint64_t()> capacity_bytes;
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each input with the new entries of Output::key_changes, which may be none, and after each
@@ -126,9 +124,8 @@ struct DriverMeter {
   std::atomic<uint64_t> committed_bytes{0};
   std::atomic<uint64_t> overloaded{0};       // Writes rejected with OVERLOADED.
   std::atomic<uint64_t> disk_free_bytes{0};  // As of the latest check, if the directory is monitored.
-  // As in DataState and Evictor. The limit is 0 if there is none.
+  // As in Evictor.
   std::atomic<uint64_t> live_bytes{0};
-  std::atomic<uint64_t> live_bytes_max{0};
   std::atomic<uint64_t> evicted_keys{0};
 };
 
@@ -220,7 +217,7 @@ class Driver {
   const DriverOptions& options() const { return options_; }
   bool has_failover() const;
   Durability durability() const;
-  EvictionPolicy eviction_policy() const;
+  const EvictionOptions& eviction() const;
   // As Evictor::recent_reads.
   RecentReads* recent_reads() const;
   // For gRPC clients.

@@ -138,11 +138,12 @@ MetricFamilies Server::Collect() const {
              static_cast<double>(statistics.closed));
   AddCounter(&families, "lamppost_kv_redis_refused_total",
              "New Redis connections beyond the limit of clients", static_cast<double>(statistics.rejected));
-  const DriverMeter& meter = port_->hub()->options.driver->meter();
+  const Driver& driver = *port_->hub()->options.driver;
+  const DriverMeter& meter = driver.meter();
   AddGauge(&families, "lamppost_kv_redis_data_bytes", "The size of the live data",
            static_cast<double>(meter.live_bytes));
   AddGauge(&families, "lamppost_kv_redis_maxmemory_bytes", "The limit of the live data; 0: none",
-           static_cast<double>(meter.live_bytes_max));
+           static_cast<double>(driver.eviction().live_bytes_max));
   AddCounter(&families, "lamppost_kv_redis_evicted_keys_total", "Keys that this node has evicted",
              static_cast<double>(meter.evicted_keys));
   MetricFamilyBuilder failures(prometheus::MetricType::Counter, "lamppost_kv_redis_limit_failures_total",

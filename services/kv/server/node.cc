@@ -371,7 +371,7 @@ absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
   storage_options.memtable_bytes = settings_.memtable_bytes;
-  storage_options.compacts_early = settings_.eviction.policy != EvictionPolicy::kNoEviction;
+  storage_options.compacts_early = settings_.eviction.MayEvict();
   storage_options.acknowledgement = settings_.durability;
   storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   storage_options.mark_directory = kMemoryDirectory;
@@ -414,8 +414,6 @@ absl::Status Node::Open() {
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
-  if (settings_.eviction.policy != EvictionPolicy::kNoEviction)
-    driver_options.capacity_bytes = [this] { return storage_->CapacityBytes(); };
   driver_options.on_key_changes = [this](absl::Span<const KeyChange> changes) {
     if (redis_server_ != nullptr) redis_server_->OnKeyChanges(changes);
   };

@@ -117,7 +117,7 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
   AddSizeOption(
       app, "--redis-maxmemory", &flags->redis_maxmemory, {},
       "Limit the live data on the disk to this size, by evicting keys or else by rejecting writes; if "
-      "not given or 0, the room on the disk is the limit");
+      "not given or 0, there is no limit, and no key is evicted");
   app->add_option(
          "--redis-maxmemory-policy", flags->redis_policy,
          "Choose the keys to evict at that limit. allkeys-lru: those used least recently; volatile-lru: "
@@ -366,6 +366,11 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   }
   settings->redis_socket = flags.redis_socket;
   settings->eviction = EvictionOptionsOf(flags, settings->memory_bytes_max);
+  if (settings->eviction.policy != EvictionPolicy::kNoEviction && !settings->eviction.MayEvict()) {
+    settings->warnings.push_back(absl::StrCat(
+        "--redis-maxmemory-policy ", flags.redis_policy,
+        " evicts nothing, because the data has no limit; add --redis-maxmemory, or the disk can fill"));
+  }
   const int processors = static_cast<int>(std::thread::hardware_concurrency());
   settings->redis_threads = flags.redis_threads > 0 ? flags.redis_threads : std::clamp(processors / 2, 1, 16);
   const absl::StatusOr<uint64_t> command_timeout_ms = ParseCommandTimeoutMs(flags.redis_command_timeout);

@@ -24,9 +24,12 @@ inline const char* NameOf(EvictionPolicy policy) {
 
 struct EvictionOptions {
   EvictionPolicy policy = EvictionPolicy::kNoEviction;
-  uint64_t live_bytes_max = 0;     // Limits DataState::live_bytes. 0: only the disk does.
+  uint64_t live_bytes_max = 0;     // The limit of the live data. 0: none.
   size_t recent_reads_max = 4096;  // The slots of RecentReads.
   size_t visits_max = 8192;        // The small records that one group reads to find candidates.
+
+  // As in Redis, a policy without a limit evicts nothing.
+  bool MayEvict() const { return policy != EvictionPolicy::kNoEviction && live_bytes_max != 0; }
 };
 
 }  // namespace lamppost::kv

@@ -28,8 +28,8 @@ constexpr uint64_t kEvictedBytesMax = uint64_t{4} << 20;
 // The data may exceed its limit by this part while the walk passes keys that stay.
 constexpr uint64_t kToleratedPartOfLimit = 16;
 
-bool UsesReads(EvictionPolicy policy) {
-  return policy == EvictionPolicy::kVolatileLru || policy == EvictionPolicy::kAllKeysLru;
+bool UsesReads(const EvictionOptions& options) {
+  return options.MayEvict() && options.policy != EvictionPolicy::kVolatileTtl;
 }
 
 // The records of the Redis port, such as its scripts, belong to no database.
@@ -44,43 +44,30 @@ Evictor::Evictor(const EvictionOptions& options, DataSet* data, Group* group)
       data_(data),
       table_(data->table()),
       group_(group),
-      recent_reads_(UsesReads(options.policy) ? std::make_unique<RecentReads>(options.recent_reads_max)
-                                              : nullptr) {}
-
-// During a full Sync, the store of either node can hold the data twice. The last fifth is for tombstones, and
-// for replaced values until their compaction.
-std::optional<uint64_t> Evictor::Limit() const {
-  std::optional<uint64_t> limit;
-  if (options_.live_bytes_max != 0) limit = options_.live_bytes_max;
-  if (options_.policy == EvictionPolicy::kNoEviction || !capacity_bytes_) return limit;
-  return std::min(limit.value_or(UINT64_MAX), std::max<uint64_t>(*capacity_bytes_ / 5 * 2, 1));
-}
+      recent_reads_(UsesReads(options) ? std::make_unique<RecentReads>(options.recent_reads_max) : nullptr) {}
 
 uint64_t Evictor::ExcessBytes() const {
   const uint64_t live_bytes = data_->state().live_bytes;
-  return live_bytes - std::min(live_bytes, Limit().value_or(UINT64_MAX));
+  return options_.live_bytes_max == 0 ? 0 : live_bytes - std::min(live_bytes, options_.live_bytes_max);
 }
 
 // The other policies walk through the index of expiries, which has no tombstones.
 bool Evictor::IsCrowded() const {
-  return options_.policy == EvictionPolicy::kAllKeysLru &&
+  return options_.MayEvict() && !IsVolatile() &&
          table_->key_tombstones() >
              std::max(TombstoneCollector::kCrowdingTombstonesMin, kTombstonesForAKeyMax * table_->keys());
 }
 
-// Suppose that the operator has allowed more than the disk's share. The keys that cannot go may then use it.
 bool Evictor::IsFull() const {
-  return !can_make_room_ && ExcessBytes() > 0 && data_->state().live_bytes > options_.live_bytes_max;
+  return !can_make_room_ && ExcessBytes() > 0;
 }
 
 absl::Status Evictor::FullError() const {
-  const bool is_given = options_.live_bytes_max != 0;
   return MakeRetryableError(
       absl::StatusCode::kResourceExhausted, reasons::kMaxmemoryReached,
       absl::StrCat("command not allowed when used memory > 'maxmemory'. The data exceeds ",
-                   is_given ? options_.live_bytes_max : *Limit(), " bytes, and the policy ",
-                   NameOf(options_.policy), " lets no key go; delete keys, or ",
-                   is_given ? "raise --redis-maxmemory" : "enlarge the volume"),
+                   options_.live_bytes_max, " bytes, and the policy ", NameOf(options_.policy),
+                   " lets no key go; delete keys, or raise --redis-maxmemory"),
       1000);
 }
 
@@ -115,7 +102,8 @@ void Evictor::Evict(Write write) {
   lowest_excess_bytes_ = std::min(lowest_excess_bytes_, excess_bytes);
   can_make_room_ = !HasGivenUp();
   has_work_ = can_make_room_ && excess_bytes > 0;
-  is_behind_ = has_work_ && excess_bytes - lowest_excess_bytes_ > *Limit() / kToleratedPartOfLimit;
+  is_behind_ =
+      has_work_ && excess_bytes - lowest_excess_bytes_ > options_.live_bytes_max / kToleratedPartOfLimit;
 }
 
 bool Evictor::TakesAnyKey() const {

@@ -38,13 +38,11 @@ class Evictor {
   // All arguments must outlive this object.
   Evictor(const EvictionOptions& options, DataSet* data, Group* group);
 
-  // Sets the size at which the store fills its disk.
-  void set_capacity_bytes(uint64_t bytes) { capacity_bytes_ = bytes; }
   // Where readers report their keys. Null unless the policy needs them.
   RecentReads* recent_reads() const { return recent_reads_.get(); }
 
   // Call one of these two in each group, before the writes of clients. Evict does a bounded part of the work.
-  // Only a node that serves may evict. REQUIRES: the policy is not kNoEviction.
+  // Only a node that serves may evict. REQUIRES: EvictionOptions::MayEvict.
   void Evict(Write write);
   void StandBy();
 
@@ -59,8 +57,6 @@ class Evictor {
   // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED). REQUIRES: IsFull().
   absl::Status FullError() const;
 
-  // The size of the live data beyond which keys go or writes fail, if there is one.
-  std::optional<uint64_t> Limit() const;
   uint64_t evicted_keys() const { return evicted_keys_; }  // By this process.
 
  private:
@@ -92,7 +88,6 @@ class Evictor {
   Table* const table_;
   Group* const group_;
   const std::unique_ptr<RecentReads> recent_reads_;
-  std::optional<uint64_t> capacity_bytes_;
 
   Lap lap_;
   int fruitless_laps_ = 0;             // That have ended since the latest eviction.

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <map>
 #include <string>
 #include <utility>
@@ -23,8 +24,8 @@ class EvictorTest : public testing::ReplicaTest {
   static constexpr uint64_t kKeyBytes = LiveBytesOf(4, 32);
   static constexpr uint64_t kHourMs = 3'600'000;
 
-  explicit EvictorTest(EvictionOptions options = {.policy = EvictionPolicy::kAllKeysLru, .visits_max = 20})
-      : ReplicaTest({.eviction = options, .wall_ms = 1'000'000}) {}
+  explicit EvictorTest(EvictionPolicy policy = EvictionPolicy::kAllKeysLru)
+      : ReplicaTest({.wall_ms = 1'000'000}), policy_(policy) {}
 
   absl::Status Write(testing::NodeIndex node, std::string key, Action action) {
     Proposal proposal;
@@ -42,10 +43,14 @@ class EvictorTest : public testing::ReplicaTest {
   static std::string KeyOf(char prefix, int number) {
     return absl::StrCat(std::string(1, prefix), 100 + number);
   }
+  void RestartA(uint64_t limit_bytes) {
+    cluster_.Stop(kA);
+    cluster_.SetEviction(kA, {.policy = policy_, .live_bytes_max = limit_bytes, .visits_max = 20});
+    ASSERT_TRUE(cluster_.Start(kA).ok());
+  }
   void LimitA(uint64_t bytes) {
-    cluster_.Run(kA, [&](Replica* replica) { replica->SetCapacityBytes(bytes / 2 * 5); });
-    cluster_.Run(kA, [](Replica*) {});
-    cluster_.RunUntilIdle(kA);
+    RestartA(bytes);
+    Settle();
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
   }
   std::map<std::string, std::string> ValuesAt(testing::NodeIndex node) const {
@@ -62,15 +67,26 @@ class EvictorTest : public testing::ReplicaTest {
     for (const auto& [key, value] : ValuesAt(kA)) ++counts[key[0]];
     return counts;
   }
+
+  const EvictionPolicy policy_;
 };
+
+TEST_F(EvictorTest, APolicyWithoutALimitEvictsNothing) {
+  LimitA(0);
+  Fill('k', 5);
+  Settle();
+  EXPECT_EQ(Count(), (Counts{{'k', 5}}));
+  EXPECT_EQ(cluster_.replica(kA).evictor().recent_reads(), nullptr);
+}
 
 // The popular keys come first in the store, and are the oldest.
 TEST_F(EvictorTest, SparesTheKeysThatClientsRead) {
   Fill('a', 100);
   Fill('b', 100);
+  RestartA(160 * kKeyBytes);
   for (int i = 0; i < 100; ++i)
     cluster_.replica(kA).evictor().recent_reads()->Note(HashOfKey(KeyOf('a', i)), 2'000'000);
-  LimitA(160 * kKeyBytes);
+  Settle();
   EXPECT_GE(Count()['a'], 97) << "a few keys share their slots";
   EXPECT_EQ(ValuesAt(kA).size(), 160u);
   EXPECT_EQ(cluster_.replica(kA).evictor().evicted_keys(), 40u);
@@ -86,9 +102,8 @@ TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
 }
 
 TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
-  Settle();
-  cluster_.Crash(kB, testing::Notice::kAtOnce);
   LimitA(10 * kKeyBytes);
+  cluster_.Crash(kB, testing::Notice::kAtOnce);
   const Replica& a = cluster_.replica(kA);
   for (int round = 0; a.data_state().tombstones <= TombstoneCollector::kCrowdingTombstonesMin; ++round) {
     EXPECT_FALSE(a.peers()[0].is_given_up());
@@ -113,22 +128,22 @@ TEST_F(EvictorTest, NeverTakesTheRecordsOfTheRedisPort) {
 
 TEST_F(EvictorTest, BothNodesAnnounceAnEviction) {
   Fill('k', 1);
-  Settle();
+  LimitA(kKeyBytes);
   for (const auto node : {kA, kB})
     cluster_.Run(node, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
-  LimitA(2);
+  Fill('m', 1);
   Settle();
-  EXPECT_EQ(recorder_.key_events, testing::Recorder::KeyEvents(2, {"k100", KeyEvent::Kind::kEvicted}));
+  const testing::Recorder::KeyEvents::value_type eviction = {"k100", KeyEvent::Kind::kEvicted};
+  EXPECT_EQ(std::ranges::count(recorder_.key_events, eviction), 2);
 }
 
 TEST_F(EvictorTest, AConcurrentPutSurvivesALaterEviction) {
   Fill('k', 2);
-  Settle();
+  LimitA(2 * kKeyBytes);
   ASSERT_TRUE(Write(kB, "k100", testing::PutText("new")).ok());
   for (int i = 0; i < 20; ++i) ASSERT_TRUE(Put("late").ok());
-  LimitA(2);
-  ASSERT_TRUE(ValuesAt(kA).empty());
-  LimitA(100 * kKeyBytes);
+  ASSERT_FALSE(ValuesAt(kA).contains("k100"));
+  for (const char* key : {"k101", "late"}) ASSERT_TRUE(Write(kA, key, action::Delete()).ok());
   Settle();
   for (const auto node : {kA, kB}) {
     EXPECT_EQ(ValuesAt(node), (std::map<std::string, std::string>{{"k100", "new"}}));
@@ -138,18 +153,18 @@ TEST_F(EvictorTest, AConcurrentPutSurvivesALaterEviction) {
 
 TEST_F(EvictorTest, AnUnconfirmedEvictionIsUndone) {
   Fill('k', 5);
-  Settle();
+  LimitA(5 * kKeyBytes);
   cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
-  LimitA(2 * kKeyBytes);
-  LimitA(100 * kKeyBytes);
+  Fill('m', 3);
+  cluster_.RunUntilIdle(kA);
   cluster_.Run(kA, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 3u); });
-  EXPECT_EQ(Count(), (Counts{{'k', 5}}));
+  EXPECT_EQ(Count(), (Counts{{'k', 5}, {'m', 3}}));
   EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
 }
 
 class VolatileTtlTest : public EvictorTest {
  protected:
-  VolatileTtlTest() : EvictorTest({.policy = EvictionPolicy::kVolatileTtl, .visits_max = 20}) {}
+  VolatileTtlTest() : EvictorTest(EvictionPolicy::kVolatileTtl) {}
 };
 
 TEST_F(VolatileTtlTest, TakesTheKeysThatExpireFirst) {
@@ -173,10 +188,11 @@ TEST_F(VolatileTtlTest, RejectsNewDataUntilAKeyCanGo) {
 
 class NoEvictionTest : public EvictorTest {
  protected:
-  NoEvictionTest() : EvictorTest({.live_bytes_max = 2 * kKeyBytes}) {}
+  NoEvictionTest() : EvictorTest(EvictionPolicy::kNoEviction) {}
 };
 
 TEST_F(NoEvictionTest, RejectsNewDataUntilAKeyIsDeleted) {
+  LimitA(2 * kKeyBytes);
   Fill('k', 3, Expiry::After(kHourMs));
   EXPECT_EQ(ErrorReason(Put("more")), "MAXMEMORY_REACHED");
   EXPECT_TRUE(Write(kA, "k100", action::Delete()).ok());

@@ -810,7 +810,7 @@ void Replica::ExpireDue() {
 
 // Like the writes of clients, evictions wait for a follower that is far behind.
 void Replica::LimitData(bool serves) {
-  if (options_.eviction.policy == EvictionPolicy::kNoEviction) return;
+  if (!options_.eviction.MayEvict()) return;
   if (!serves || !node_.IsDecided() || readiness() != Readiness::kReady || DeletionRefusal())
     return evictor_.StandBy();
   if (IsCongested()) return;

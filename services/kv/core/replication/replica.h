@@ -123,8 +123,6 @@ class Replica {
   // While the disk is short, the node gives up absent members, if it has the authority.
   void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
 
-  // Sets the size at which the store fills its disk. It limits the live data if the node may evict.
-  void SetCapacityBytes(uint64_t bytes) { evictor_.set_capacity_bytes(bytes); }
   // Call it after Begin. Evicts some keys if there is too much data, and if the node serves Redis clients.
   // The evictions are undoable.
   void LimitData(bool serves);

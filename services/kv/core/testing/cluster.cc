@@ -66,7 +66,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   options.held_replies_max = tuning_.held_replies_max;
   options.tombstone_retention_ms = tuning_.tombstone_retention_ms;
   options.tombstones_max = tuning_.tombstones_max;
-  options.eviction = tuning_.eviction;
+  options.eviction = node.eviction;
   options.undo_group_bytes = tuning_.undo_group_bytes;
   auto raw = RawNode::Open(std::move(options), node.disk.get());
   if (!raw.ok()) return raw.status();

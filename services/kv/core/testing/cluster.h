@@ -58,7 +58,6 @@ struct Tuning {
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
   uint64_t undo_group_bytes = ReplicaOptions().undo_group_bytes;
-  EvictionOptions eviction = {};
   uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 
@@ -124,8 +123,9 @@ class Cluster {
   // A node's wall clock in milliseconds since 1970, and how far it is ahead of the true time.
   uint64_t WallMs(NodeIndex node) const;
   void SetWallOffset(NodeIndex node, int64_t offset_ms) { nodes_[node].wall_offset_ms = offset_ms; }
-  // Takes effect when the node starts.
+  // These two take effect when the node starts.
   void SetClock(NodeIndex node, ClockKind clock) { nodes_[node].clock = clock; }
+  void SetEviction(NodeIndex node, const EvictionOptions& options) { nodes_[node].eviction = options; }
 
   // Processes. Start connects the node to all others that are up. Its errors are those of Replica::Open.
   bool IsUp(NodeIndex node) const { return nodes_[node].replica != nullptr; }
@@ -194,6 +194,7 @@ class Cluster {
     std::unique_ptr<RawNode> raw;  // Null: down. Destroyed before the disk.
     Replica* replica = nullptr;    // Its part.
     ClockKind clock = ClockKind::kLogical;
+    EvictionOptions eviction = {};
     int64_t wall_offset_ms = 0;
   };
 

@@ -47,7 +47,7 @@ std::string HumanBytes(uint64_t bytes) {
 // Dashboards compare used_memory with maxmemory, so with a limit it is the size of the live data.
 std::string MemoryLines(const Driver& driver, const rusage& usage) {
   const uint64_t live_bytes = driver.meter().live_bytes;
-  const uint64_t limit_bytes = driver.meter().live_bytes_max;
+  const uint64_t limit_bytes = driver.eviction().live_bytes_max;
   const uint64_t resident_bytes = ResidentBytes();
   const uint64_t used_bytes = limit_bytes == 0 ? resident_bytes : live_bytes;
   const uint64_t peak_bytes =
@@ -64,7 +64,7 @@ std::string MemoryLines(const Driver& driver, const rusage& usage) {
                      "used_memory_peak_perc:%.2f%%\nused_memory_dataset:%d\nmaxmemory_policy:%s\n"
                      "mem_fragmentation_ratio:1.00\n",
                      100 * static_cast<double>(used_bytes) / static_cast<double>(peak_bytes), live_bytes,
-                     NameOf(driver.eviction_policy()));
+                     NameOf(driver.eviction().policy));
 }
 
 std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
