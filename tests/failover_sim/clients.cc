@@ -25,12 +25,10 @@ void Clients::BeBusy(uint64_t duration_ms) {
 }
 
 void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
-  const uint64_t read_percent = run_->setup.eviction.live_bytes_max == kReachableBytesMax ? 50 : 0;
   std::vector<const Client*> probes;
   for (NodeIndex home = 0; home < run_->setup.nodes; ++home) {
     if (node != kNoNode && home != node) continue;
-    probes.push_back(
-        &clients_.emplace_back(Client{.home = home, .read_percent = read_percent, .is_probe = true}));
+    probes.push_back(&clients_.emplace_back(Client{.home = home, .is_probe = true}));
     Plan(&clients_.back(), 1000 * run_->random.Between(0, limit_ms / 2));
   }
   // The small window holds one transaction, so each one ahead of the probe needs a slow flush of its own.
@@ -72,7 +70,7 @@ void Clients::Send(Client* client) {
       for (const oracle::WriteId id : call->recorded_writes) cluster_->oracle.Acknowledge(id);
     }
     client->call = nullptr;
-    client->is_served |= call->reply.has_value();
+    client->is_served |= call->reply.has_value() || call->has_met_limit;
     if (client->is_probe) return Disconnect(client);
     Plan(client, PauseUs());
   };

@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/group_element.h"
 
 namespace lamppost::kv::failover_sim {
@@ -243,6 +244,27 @@ int64_t SumOfAccounts(Transaction* transaction) {
     if (const Transaction::Item* const item = transaction->Find(key)) sum += std::stoll(item->value.bytes);
   }
   return sum;
+}
+
+uint64_t VisibleBytes(Transaction* transaction) {
+  constexpr uint64_t kBytesForARecord = 64;
+  std::vector<std::string> keys;
+  transaction->Scan({"\1", ""}, SIZE_MAX, [&](absl::string_view key, Value::Kind, uint64_t) {
+    if (DatabaseOf(key)) keys.emplace_back(key);
+    return true;
+  });
+  uint64_t bytes = 0;
+  for (const std::string& key : keys) {
+    const Transaction::Item* const item = transaction->Find(key);
+    if (item == nullptr) continue;
+    bytes += kBytesForARecord + key.size() + item->value.bytes.size();
+    if (!IsCollection(item->value.kind)) continue;
+    transaction->Open(key, item->value.kind)->Walk([&](const Collection::Element& element) {
+      bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
+      return true;
+    });
+  }
+  return bytes;
 }
 
 // An expired entry stays, because the next primary's clock may be behind.

@@ -69,6 +69,7 @@ struct Call {
   Timestamp write = {};              // Set by its commit.
   uint64_t arrived_ms = 0;           // At the latest node on its way.
   bool is_stale = false;             // It has waited at a node throughout a hang of more than 3 s.
+  bool has_met_limit = false;        // It has failed with OOM, and the visible keys did exceed the limit.
   std::vector<oracle::WriteId> recorded_writes = {};  // Set by its commit.
 
   bool IsReadOnly() const;
@@ -85,6 +86,8 @@ std::string ToText(const Call& call);
 // Returns the reply.
 std::string Execute(const Call& call, Transaction* transaction);
 int64_t SumOfAccounts(Transaction* transaction);
+// Reads all keys of the databases with their elements, and returns their size as docs/redis.md defines it.
+uint64_t VisibleBytes(Transaction* transaction);
 
 // The data of a single Redis.
 class Model {

@@ -88,6 +88,7 @@ sim::MutationTable FailoverMutations() {
       {"deaf-node-gives-up", {"linearizable"}},
       {"dropped-replica-claims", {"linearizable", "steady"}},
       {"final-eviction", {"linearizable"}},
+      {"expired-keys-count", {"serves"}},
       {"crash-ends-undo", {"oracle"}},
       {"ended-elements-vanish", {"oracle"}},
       {"losing-elements-vanish", {"oracle"}},

@@ -261,6 +261,7 @@ void Node::Propose(Proposal proposal, OnReply on_reply, Patience patience, bool 
 void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
                        std::function<void(std::optional<std::string>)> on_reply) {
   const auto reply = std::make_shared<std::string>();
+  const auto visible_bytes = std::make_shared<uint64_t>();  // Measured only if the call may fail with OOM.
   Proposal proposal;
   proposal.is_undoable = true;
   proposal.transact = [=, this, id = next_proposal_, pauses = pauses_](Transaction* transaction) {
@@ -270,6 +271,7 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
     } else {
       NoteWait(call.get());
       transaction->RecordKeysIn(&call->keys);
+      if (replica_->evictor().IsFull()) *visible_bytes = VisibleBytes(transaction);
       *reply = Execute(*call, transaction);
       executions_[id] = {call, Tenure(route_version), transaction->now_unix_ms()};
     }
@@ -279,11 +281,22 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
   };
   Propose(
       std::move(proposal),
-      [reply, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
+      [=, this, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
+        if (ErrorReason(result.status()) == reasons::kMaxmemoryReached)
+          call->has_met_limit = CheckLimitIsExceeded("serves", "rejects a write", *visible_bytes);
         on_reply(result.ok() ? std::make_optional(*reply) : std::nullopt);
       },
       // A long write waits up to a second, which the limits of the other weathers leave no room for.
       Patience::kWaits, /*is_long=*/run_->setup.weather == Weather::kChaos && call->id % 32 == 0);
+}
+
+bool Node::CheckLimitIsExceeded(const std::string& check, const std::string& action, uint64_t visible_bytes) {
+  run_->Count(absl::StrCat("event a node ", action, " at the limit"));
+  const uint64_t limit_bytes = run_->setup.eviction.live_bytes_max;
+  if (limit_bytes != 0 && visible_bytes > limit_bytes) return true;
+  run_->Fail(check, absl::StrCat(NodeId(index_), " ", action, ", although clients see only ", visible_bytes,
+                                 " of ", limit_bytes, " bytes"));
+  return false;
 }
 
 std::string Node::Read(const CallPtr& call) {
@@ -492,8 +505,12 @@ void Node::WriteGroup() {
 // An eviction comes first in its group, so the disk still has the keys.
 void Node::RecordEviction(const Timestamp& write, const std::vector<std::string>& keys) {
   const CallPtr call = std::make_shared<Call>();
+  Transaction before(disk_.get(), nullptr, group_unix_ms_);
+  CheckLimitIsExceeded("evicts", "evicts", VisibleBytes(&before));
   for (const std::string& key : keys) {
     run_->Count("check evicts");
+    if (!before.Exists(key))
+      run_->Fail("evicts", absl::StrCat(NodeId(index_), " evicts ", key, ", which no client can see"));
     const Version evicted = VersionReader(disk_.get()).Get(key).value().value_or(Version());
     if (run_->setup.eviction.policy != EvictionPolicy::kAllKeysLru && evicted.expires_unix_ms == 0)
       run_->Fail("evicts", absl::StrCat(NodeId(index_), " evicts ", key, ", which has no expiry"));

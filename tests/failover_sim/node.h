@@ -181,6 +181,8 @@ class Node {
   void CommitGroup();
   void WriteGroup();
   void EndCommit();
+  // Fails the check, and returns false, unless the visible keys exceed the limit.
+  bool CheckLimitIsExceeded(const std::string& check, const std::string& action, uint64_t visible_bytes);
   void RecordEviction(const Timestamp& write, const std::vector<std::string>& keys);
   void RecordGroup();
   void Answer(const Reply& reply);

@@ -9,13 +9,14 @@ namespace {
 
 constexpr uint64_t kRunEventsMax = 3'000'000;
 
-void DrawEviction(sim::Random random, Setup* setup) {
+// Unless any key can go, a very small limit would reject nearly all writes of a run.
+EvictionOptions DrawEviction(sim::Random random) {
   using enum EvictionPolicy;
-  const EvictionPolicy policy = random.Pick({kAllKeysLru, kAllKeysLru, kVolatileLru, kVolatileTtl});
-  setup->eviction = {.policy = policy,
-                     .live_bytes_max = policy == kAllKeysLru ? random.Pick<uint64_t>({1600, 6000, 16'000})
-                                                             : kReachableBytesMax,
-                     .visits_max = random.Pick<size_t>({10, 8192})};
+  const EvictionPolicy policy =
+      random.Pick({kAllKeysLru, kAllKeysLru, kVolatileLru, kVolatileTtl, kNoEviction, kNoEviction});
+  return {.policy = policy,
+          .live_bytes_max = random.Pick<uint64_t>({policy == kAllKeysLru ? 1600u : 30'000u, 6000, 16'000}),
+          .visits_max = random.Pick<size_t>({10, 8192})};
 }
 
 Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
@@ -23,7 +24,7 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
   setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
-  if (seed % 5 == 2) DrawEviction(sim::Random(seed + 2), &setup);
+  if (seed % 5 == 2 || seed % 10 == 3) setup.eviction = DrawEviction(sim::Random(seed + 2));
   if (seed % 3 == 2) setup.undo_group_bytes = sim::Random(seed + 1).Pick<uint64_t>({1, 3000});
   setup.has_long_undos = seed % 6 == 5;
   setup.weather =
@@ -69,6 +70,8 @@ Run::Run(Family family, uint64_t seed, std::ostream* log)
       setup.wall_skew_max_ms, " ms apart, chunks of ", setup.chunk_bytes, " bytes, windows of ",
       setup.window_bytes, " bytes, ", setup.entry_us, " us for a version",
       setup.has_short_disks ? ", short disks" : "");
+  if (setup.eviction.live_bytes_max != 0)
+    Log(NameOf(setup.eviction.policy), " with a limit of ", setup.eviction.live_bytes_max, " bytes");
 }
 
 void Run::Fail(const std::string& check, const std::string& why) {

@@ -11,7 +11,7 @@
 // | asks         | the pair waits for an operator after the loss of the only named disk, and never in vain  |
 // | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
 // | sweep        | no write expires or is collected while it may be undone                                  |
-// | evicts       | only a primary that runs commands evicts, and only keys that the policy allows           |
+// | evicts       | only a primary that runs commands evicts, only beyond the limit, and by the policy       |
 // | grpc         | no acknowledged write of a gRPC client is lost                                           |
 // | oracle       | no acknowledged value, element or increment vanishes; see tests/oracle/oracle.h          |
 // | repair       | the nodes never need a repair                                                            |
@@ -24,6 +24,9 @@
 // | lost disks    | A serves alone, and loses its disk. With interval, a power failure can do the same.    |
 // | old disk      | B gets an old copy of its disk while the record names it, and A dies before it notices |
 // | other witness | B restarts without its witness, and then A and B are cut                               |
+//
+// For `serves`, a write must succeed. It may fail with OOM only while the keys that its client can see exceed
+// the limit. The simulator measures these keys itself.
 //
 // `oracle` applies to the whole of every run. For all checks, an eviction is a DEL without a reply.
 //
@@ -66,10 +69,6 @@ enum class Weather {
 
 // The backlog is a multiple of the window.
 inline constexpr uint64_t kSmallWindowBytes = 2000;
-
-// The keys that cannot be evicted may reach this limit of the live data. A node then serves only reads and
-// deletions.
-inline constexpr uint64_t kReachableBytesMax = 30'000;
 
 // The same seed gives unrelated runs in the two families.
 enum class Family { kWithoutWitness, kWithWitness };

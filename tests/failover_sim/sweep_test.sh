@@ -17,6 +17,7 @@ grep -q 'a power failure removes a write that a replica has' <<<"$counts"
 grep -q 'a crash loses a batch whose Sync has left' <<<"$counts"
 grep -q 'writes in ledger' <<<"$counts"
 grep -q 'a client restores losers' <<<"$counts"
+grep -q 'a node rejects a write at the limit' <<<"$counts"
 grep -q 'both nodes give each other up' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.

@@ -306,6 +306,8 @@ constexpr Description kAll[] = {
      "A dropped replica grants itself a claim while it hears its primary."},
     {Mutation::kFinalEviction, Part::kFailover, "final-eviction",
      "A former primary cannot undo an eviction."},
+    {Mutation::kExpiredKeysCount, Part::kFailover, "expired-keys-count",
+     "An expired key counts towards the limit of the live data until the node removes it."},
     {Mutation::kCrashEndsUndo, Part::kFailover, "crash-ends-undo",
      "A node that restarts does not continue its undo."},
     {Mutation::kEndedElementsVanish, Part::kFailover, "ended-elements-vanish",

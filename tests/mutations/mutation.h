@@ -175,6 +175,7 @@ enum class Mutation {
   kLossGoesUnnoticed,
   kDroppedReplicaClaims,
   kFinalEviction,
+  kExpiredKeysCount,
   kCrashEndsUndo,
   kEndedElementsVanish,
   kLosingElementsVanish,

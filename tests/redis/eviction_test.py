@@ -73,6 +73,24 @@ class LimitTest(ServerTest):
                 self.assertEqual(client.call("EVAL", "return redis.call('DEL', 'kept:0')", 0), 1)
                 self.assertEqual(client.call("SET", "a", 1), "OK")
 
+    def test_only_visible_keys_count_while_a_host_is_down(self):
+        nodes = self.start_pair(LIMIT, "1MiB")
+        primary = wait_until_in_sync(*nodes)
+        [replica] = [node for node in nodes if node is not primary]
+        replica.kill()
+        client = self.connect(wait_until_in_sync(primary))
+        client.call("SCRIPT", "LOAD", "return 1")
+        for step in range(4):
+            self.fill(client, f"text:{step}:", 30, "PX", 50)
+            for key in f"expired:{step}", f"deleted:{step}", f"emptied:{step}":
+                self.assertEqual(client.call("RPUSH", key, *["v" * 10_000] * 20), 20)
+            client.pipeline(f"PEXPIRE expired:{step} 50", f"DEL deleted:{step}", f"LPOP emptied:{step} 20")
+            wait_for("all keys to expire", lambda: client.call("DBSIZE") == 0)
+        wait_for("no data to count", lambda: number(client, "used_memory") == 0)
+        self.assertEqual(primary.metric("lamppost_kv_redis_data_bytes"), 0)
+        self.assertFalse(primary.json("status")["redis"].get("maxmemory_reached"))
+        self.assertGreater(int(primary.json("status")["keys"]), 120, "the node keeps them for its peer")
+
     def test_reads_write_nothing_but_keep_their_keys(self):
         node = self.start_node(LIMIT, "1MiB", POLICY, "allkeys-lru")
         client = self.connect(node)
@@ -163,10 +181,10 @@ class FullDiskTest(ServerTest):
         node, client = self.start_on_small_disk(LIMIT, DISK_BYTES // 4, POLICY, "allkeys-lru")
         logins = DISK_BYTES // 20 // VALUE_BYTES
         client.pipeline(*(("SET", f"login:{login}", os.urandom(VALUE_BYTES)) for login in range(logins)))
-        self.assertNotIn("has room for only", node.cli("health"))
+        self.assertNotIn("has room for only", node.cli("status"))
         with open(node.data / "other", "wb") as other:
             os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(node.data).free - DISK_BYTES // 4)
-            wait_for("health to warn", lambda: "has room for only" in node.cli("health"))
+            wait_for("health to warn", lambda: "has room for only" in node.cli("status"))
             os.posix_fallocate(other.fileno(), os.path.getsize(other.name), DISK_BYTES // 8)
             wait_for("a full disk", lambda: "MISCONF" in str(client.call("SET", "login:0", 1)))
         os.remove(other.name)

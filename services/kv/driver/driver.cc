@@ -504,7 +504,7 @@ absl::Status Driver::Commit(const Output& output) {
   });
   if (!status.ok()) return status;
   read_clock_.EndGroup();
-  meter_.live_bytes.store(replica_->data_state().live_bytes, std::memory_order_relaxed);
+  meter_.live_bytes.store(replica_->evictor().live_bytes(), std::memory_order_relaxed);
   meter_.evicted_keys.store(replica_->evictor().evicted_keys(), std::memory_order_relaxed);
   if (!output.batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());

@@ -19,6 +19,7 @@ namespace {
 
 constexpr size_t kSampledRanksMax = 1024;
 constexpr size_t kKeysForACandidate = 5;
+constexpr size_t kExpiredReadsMax = 2500;  // Of one call of CountExpiries.
 constexpr uint64_t kTombstonesForAKeyMax = 10;
 // The first lap may only sample, and the second one may meet only keys that have just been used. After the
 // third one, the ranks no longer count.
@@ -47,22 +48,39 @@ Evictor::Evictor(const EvictionOptions& options, DataSet* data, Group* group)
       recent_reads_(UsesReads(options) ? std::make_unique<RecentReads>(options.recent_reads_max) : nullptr) {}
 
 uint64_t Evictor::ExcessBytes() const {
-  const uint64_t live_bytes = data_->state().live_bytes;
-  return options_.live_bytes_max == 0 ? 0 : live_bytes - std::min(live_bytes, options_.live_bytes_max);
+  return options_.live_bytes_max == 0 ? 0 : live_bytes() - std::min(live_bytes(), options_.live_bytes_max);
 }
 
-// The other policies walk through the index of expiries, which has no tombstones.
+KeyCounts::Count Evictor::CountOfAllDatabases() const {
+  KeyCounts::Count sum;
+  for (int database = 0; database < kDatabases; ++database) {
+    sum.keys += table_->committed_counts().Of(database).keys;
+    sum.expiring += table_->committed_counts().Of(database).expiring;
+  }
+  return sum;
+}
+
+// The other policies walk through the index of expiries, which has no tombstones, and skip its expired part.
+// Expired values are in the way only while the walk has work.
 bool Evictor::IsCrowded() const {
-  return options_.MayEvict() && !IsVolatile() &&
-         table_->key_tombstones() >
-             std::max(TombstoneCollector::kCrowdingTombstonesMin, kTombstonesForAKeyMax * table_->keys());
+  if (!options_.MayEvict() || IsVolatile()) return false;
+  const uint64_t stored_keys = table_->keys();
+  const uint64_t keys = has_work_ ? std::min<uint64_t>(CountOfAllDatabases().keys, stored_keys) : stored_keys;
+  return table_->key_tombstones() + (stored_keys - keys) >
+         std::max(TombstoneCollector::kCrowdingTombstonesMin, kTombstonesForAKeyMax * keys);
+}
+
+void Evictor::CountExpiries() {
+  if (ExcessBytes() > 0) table_->CountExpiries(group_->unix_ms, kExpiredReadsMax, /*step_ms=*/1);
 }
 
 bool Evictor::IsFull() const {
-  return !can_make_room_ && ExcessBytes() > 0;
+  return !can_make_room_ && ExcessBytes() > 0 && !table_->IsCountingExpiries();
 }
 
-absl::Status Evictor::FullError() const {
+absl::Status Evictor::CheckRoom() {
+  if (IsFull()) CountExpiries();
+  if (!IsFull()) return absl::OkStatus();
   return MakeRetryableError(
       absl::StatusCode::kResourceExhausted, reasons::kMaxmemoryReached,
       absl::StrCat("command not allowed when used memory > 'maxmemory'. The data exceeds ",
@@ -75,24 +93,24 @@ absl::Status Evictor::FullError() const {
 void Evictor::StandBy() {
   has_work_ = is_behind_ = false;
   lowest_excess_bytes_ = UINT64_MAX;
-  can_make_room_ = ExcessBytes() == 0;
-  for (int database = 0; database < kDatabases; ++database) {
-    const KeyCounts::Count& count = table_->committed_counts().Of(database);
-    can_make_room_ |= (IsVolatile() ? count.expiring : count.keys) > 0;
-  }
+  const KeyCounts::Count count = CountOfAllDatabases();
+  can_make_room_ = ExcessBytes() == 0 || (IsVolatile() ? count.expiring : count.keys) > 0;
 }
 
 // Suppose that the node starts with a much lower limit. Writes then go on, as long as the excess shrinks.
 void Evictor::Evict(Write write) {
+  if (ExcessBytes() > 0 && table_->IsCountingExpiries()) {
+    has_work_ = is_behind_ = false;
+    return;
+  }
   if (ExcessBytes() > 0) {
     for (size_t visits = options_.visits_max; candidates_.empty() && visits > 0;) {
       Walk(&visits);
       if (HasGivenUp()) break;
     }
     std::vector<Operation> evictions = TakeCandidates();
-    const auto has_value = [](const Operation& eviction) { return !eviction.is_rewrite; };
-    const auto keys = static_cast<uint64_t>(absl::c_count_if(evictions, has_value));
-    if (!evictions.empty() && write(std::move(evictions)).ok()) {
+    const size_t keys = evictions.size();
+    if (keys > 0 && write(std::move(evictions)).ok()) {
       evicted_keys_ += keys;
       NoteProgress();
     }
@@ -124,16 +142,16 @@ void Evictor::NoteProgress() {
   fruitless_laps_ = 0;
 }
 
-// The store has the time of a key's latest write. An expired value may still wait for its removal.
+// The store has the time of a key's latest write.
 std::optional<uint64_t> Evictor::RankOf(absl::string_view key, const RecordView& record) const {
-  if (!record.kind || !IsInDatabase(key) || (IsVolatile() && record.expires_unix_ms == 0))
+  if (!record.IsVisible(group_->unix_ms) || !IsInDatabase(key) ||
+      (IsVolatile() && record.expires_unix_ms == 0))
     return std::nullopt;
-  if (!record.IsVisible(group_->unix_ms)) return 0;
   if (recent_reads_ == nullptr) return record.expires_unix_ms;
   return std::max(ArrivalUnixMsOf(record), recent_reads_->LatestUnixMs(HashOfKey(key)));
 }
 
-// Stops at the end of the lap. Damage ends the lap, too.
+// Stops at the end of the lap, or where it skips the expired values of a writer. Damage ends the lap, too.
 void Evictor::Walk(size_t* visits) {
   constexpr size_t kBytesForAVisit = 2048;
   constexpr size_t kVisitsForALookup = 4;
@@ -141,12 +159,15 @@ void Evictor::Walk(size_t* visits) {
   const std::unique_ptr<Cursor> cursor = IsVolatile()
                                              ? store.Scan(Space::kExpiries, lap_.position, "")
                                              : store.Scan(Space::kData, lap_.position, kElementKeyPrefix);
-  for (; cursor->Valid() && *visits > 0; cursor->Next()) {
+  std::string behind_expired;
+  for (; cursor->Valid() && *visits > 0 && behind_expired.empty(); cursor->Next()) {
     size_t bytes = cursor->key().size() + cursor->value().size();
     if (!IsVolatile()) {
       Visit(cursor->key(), cursor->value());
     } else if (const absl::StatusOr<ExpiryKey> entry = DecodeExpiryKey(cursor->key());
-               entry.ok() && IsInDatabase(entry->key)) {
+               entry.ok() && entry->expires_unix_ms <= group_->unix_ms) {
+      behind_expired = EncodeExpiryKey(entry->node_id, group_->unix_ms + 1, "");
+    } else if (entry.ok() && IsInDatabase(entry->key)) {
       const std::string record = store.Get(Space::kData, entry->key).value_or(std::nullopt).value_or("");
       Visit(entry->key, record);
       bytes += kVisitsForALookup * kBytesForAVisit + record.size();
@@ -157,7 +178,7 @@ void Evictor::Walk(size_t* visits) {
   absl::c_sort(candidates_, std::greater());
   candidates_.erase(std::unique(candidates_.begin(), candidates_.end()), candidates_.end());
   if (!cursor->Valid()) return EndLap();
-  lap_.position = std::string(cursor->key());
+  lap_.position = std::max(std::string(cursor->key()), behind_expired);
 }
 
 // Keeps a reservoir sample (J. S. Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
@@ -198,18 +219,11 @@ std::vector<Operation> Evictor::TakeCandidates() {
     if (!rank || (*rank > found_rank && !TakesAnyKey())) continue;
     const absl::StatusOr<const Version*> version = table_->Find(key);
     if (!version.ok() || !IsWithin(data_->version_vector(), **version)) continue;
-    freed_bytes += LiveBytesAt(key, *record);
-    const bool has_value = table_->HasValue(key, group_->unix_ms).value_or(false);
-    evictions.emplace_back(std::move(key), action::RemoveExpired{.is_eviction = true}).is_rewrite =
-        !has_value;
+    if (!table_->HasValue(key, group_->unix_ms).value_or(false)) continue;  // An emptied collection.
+    freed_bytes += table_->LiveBytesAt(key);
+    evictions.emplace_back(std::move(key), action::RemoveExpired{.is_eviction = true});
   }
   return evictions;
-}
-
-uint64_t Evictor::LiveBytesAt(const std::string& key, const RecordView& record) {
-  const uint64_t bytes = LiveBytesOf(key.size(), record.value.size());
-  if (!IsCollection(*record.kind)) return bytes;
-  return bytes + table_->collections()->Find(key, *record.kind)->state.indexed_bytes;
 }
 
 }  // namespace lamppost::kv

@@ -1,5 +1,8 @@
 // Keeps the live data within its limit: chooses the keys to evict, and tells when writes must wait or fail.
 //
+// Only the keys that clients can see count (key_counts.h), and only these keys are evicted. An expired value
+// may have to stay, because an absent member may have extended it.
+//
 // Redis evicts the worst of five random keys. A sorted store has no random keys, and neighbours are a poor
 // sample, because all keys with one prefix may be popular. So the evictor walks through the keys in *laps*.
 // Each lap samples their *ranks*, which are the times of their latest use or of their expiry. The next lap
@@ -41,6 +44,10 @@ class Evictor {
   // Where readers report their keys. Null unless the policy needs them.
   RecentReads* recent_reads() const { return recent_reads_.get(); }
 
+  // If there seems to be too much data, takes the values out of the count that have expired until now. Does a
+  // bounded part of the work. While some remain, no key goes and no write fails. Call it before Evict or
+  // StandBy. REQUIRES: the node can store.
+  void CountExpiries();
   // Call one of these two in each group, before the writes of clients. Evict does a bounded part of the work.
   // Only a node that serves may evict. REQUIRES: EvictionOptions::MayEvict.
   void Evict(Write write);
@@ -50,13 +57,16 @@ class Evictor {
   bool HasWork() const { return has_work_; }
   // Whether the writes of clients should wait, because the data has outgrown the evictions.
   bool IsBehind() const { return is_behind_; }
-  // Whether the walk passes so many tombstones that the node should not keep them for an absent member.
+  // Whether the walk passes so many tombstones and expired values that the node should not keep them for an
+  // absent member.
   bool IsCrowded() const;
   // Whether there is too much data, and no key can go.
   bool IsFull() const;
-  // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED). REQUIRES: IsFull().
-  absl::Status FullError() const;
+  // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED) if IsFull() holds even without the values that have just expired.
+  // REQUIRES: the node can store.
+  absl::Status CheckRoom();
 
+  uint64_t live_bytes() const { return table_->live_bytes(); }
   uint64_t evicted_keys() const { return evicted_keys_; }  // By this process.
 
  private:
@@ -72,6 +82,7 @@ class Evictor {
 
   bool IsVolatile() const { return options_.policy != EvictionPolicy::kAllKeysLru; }
   uint64_t ExcessBytes() const;
+  KeyCounts::Count CountOfAllDatabases() const;
   bool TakesAnyKey() const;
   bool HasGivenUp() const;
   void NoteProgress();
@@ -81,7 +92,6 @@ class Evictor {
   void Visit(absl::string_view key, absl::string_view record);
   void EndLap();
   std::vector<Operation> TakeCandidates();
-  uint64_t LiveBytesAt(const std::string& key, const RecordView& record);
 
   const EvictionOptions& options_;
   DataSet* const data_;

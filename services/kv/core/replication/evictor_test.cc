@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -40,6 +41,20 @@ class EvictorTest : public testing::ReplicaTest {
   void Fill(char prefix, int count, Expiry expiry = {}) {
     for (int i = 0; i < count; ++i) ASSERT_TRUE(Put(KeyOf(prefix, i), expiry).ok());
   }
+  // Writes keys that have expired by the next group. They come first in the store.
+  void PutExpired(size_t count) {
+    Proposal proposal;
+    for (size_t i = 0; i < count; ++i)
+      proposal.operations.emplace_back(absl::StrCat("_", i), testing::PutText("v", Expiry::After(1)));
+    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    ASSERT_TRUE(recorder_.last_reply.ok());
+    cluster_.Advance(1);
+  }
+  static action::ChangeFields Fields(int count, std::optional<Value> value = Value{Value::Kind::kText, "v"}) {
+    MapChange change;
+    for (int i = 0; i < count; ++i) change.fields.push_back({KeyOf('f', i), value});
+    return {change};
+  }
   static std::string KeyOf(char prefix, int number) {
     return absl::StrCat(std::string(1, prefix), 100 + number);
   }
@@ -52,6 +67,17 @@ class EvictorTest : public testing::ReplicaTest {
     RestartA(bytes);
     Settle();
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+  }
+  // A then has to keep its expired values, dead elements and tombstones.
+  void LimitAWithoutB(uint64_t bytes) {
+    LimitA(bytes);
+    cluster_.Crash(kB, testing::Notice::kAtOnce);
+  }
+  uint64_t LiveBytesAfter(uint64_t ms) {
+    cluster_.Advance(ms);
+    cluster_.RunUntilIdle(kA);
+    EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+    return cluster_.replica(kA).evictor().live_bytes();
   }
   std::map<std::string, std::string> ValuesAt(testing::NodeIndex node) const {
     std::map<std::string, std::string> values;
@@ -93,17 +119,14 @@ TEST_F(EvictorTest, SparesTheKeysThatClientsRead) {
 }
 
 TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
-  MapChange change;
-  for (int i = 0; i < 100; ++i) change.fields.push_back({KeyOf('f', i), Value{Value::Kind::kText, "v"}});
-  ASSERT_TRUE(Write(kA, "hash", action::ChangeFields{change}).ok());
+  ASSERT_TRUE(Write(kA, "hash", Fields(100)).ok());
   Fill('k', 50);
   LimitA(60 * kKeyBytes);
   EXPECT_EQ(Count(), (Counts{{'k', 50}}));
 }
 
 TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
-  LimitA(10 * kKeyBytes);
-  cluster_.Crash(kB, testing::Notice::kAtOnce);
+  LimitAWithoutB(10 * kKeyBytes);
   const Replica& a = cluster_.replica(kA);
   for (int round = 0; a.data_state().tombstones <= TombstoneCollector::kCrowdingTombstonesMin; ++round) {
     EXPECT_FALSE(a.peers()[0].is_given_up());
@@ -117,6 +140,18 @@ TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
   cluster_.Advance(a.options().absence_ms);
   cluster_.RunUntilIdle(kA);
   EXPECT_EQ(a.data_state().tombstones, 0u);
+}
+
+TEST_F(EvictorTest, KeepsExpiredValuesForAnAbsentMemberUntilTheyCrowdTheWalk) {
+  LimitAWithoutB(10 * kKeyBytes);
+  PutExpired(2 * TombstoneCollector::kCrowdingTombstonesMin);
+  const Replica& a = cluster_.replica(kA);
+  Fill('k', 10);
+  EXPECT_EQ(LiveBytesAfter(2 * a.options().absence_ms), 10 * kKeyBytes);
+  EXPECT_FALSE(a.peers()[0].is_given_up());
+  Fill('m', 1);
+  EXPECT_EQ(LiveBytesAfter(1), 10 * kKeyBytes);
+  EXPECT_TRUE(a.peers()[0].is_given_up());
 }
 
 TEST_F(EvictorTest, NeverTakesTheRecordsOfTheRedisPort) {
@@ -198,6 +233,98 @@ TEST_F(NoEvictionTest, RejectsNewDataUntilAKeyIsDeleted) {
   EXPECT_TRUE(Write(kA, "k100", action::Delete()).ok());
   EXPECT_TRUE(Put("more").ok());
   EXPECT_EQ(cluster_.replica(kA).evictor().recent_reads(), nullptr);
+}
+
+TEST_F(NoEvictionTest, AKeyMakesRoomInTheMillisecondOfItsExpiry) {
+  LimitAWithoutB(kKeyBytes);
+  Fill('k', 1);
+  ASSERT_TRUE(Put("soon", Expiry::After(2)).ok());
+  EXPECT_EQ(ErrorReason(Put("more")), "MAXMEMORY_REACHED");
+  EXPECT_TRUE(Put("more").ok());
+}
+
+TEST_F(NoEvictionTest, EachWriteOfAGroupSeesTheSizeAfterTheEarlierOnes) {
+  LimitAWithoutB(kKeyBytes);
+  ASSERT_TRUE(Put("soon", Expiry::After(1)).ok());
+  cluster_.Advance(1);
+  const Action put = testing::PutText(std::string(32, 'v'));
+  const std::pair<const char*, Action> writes[] = {{"k100", put}, {"hash", Fields(3)},
+                                                   {"k101", put}, {"hash", action::Delete()},
+                                                   {"k102", put}, {"k103", put}};
+  cluster_.Run(kA, [&](Replica* replica) {
+    for (const auto& [key, action] : writes) {
+      Proposal proposal;
+      proposal.operations.emplace_back(key, action);
+      replica->Propose(proposal);
+    }
+  });
+  const std::map<std::string, std::string> values = ValuesAt(kA);
+  EXPECT_TRUE(values.contains("k100") && values.contains("k102"));
+  EXPECT_EQ(Count()['k'], 2);
+}
+
+TEST_F(NoEvictionTest, ExpiredValuesStayForAnAbsentMemberButDoNotCount) {
+  constexpr uint64_t kHashBytes = LiveBytesOf(4, 0) + 20 * LiveBytesOf(8, 1);
+  LimitAWithoutB(100 * kKeyBytes);
+  ASSERT_TRUE(Put("text", Expiry::After(1000)).ok());
+  ASSERT_TRUE(Write(kA, "hash", Fields(10)).ok());
+  ASSERT_TRUE(Write(kA, "hash", action::Expire{{Expiry::After(2000)}}).ok());
+  ASSERT_TRUE(Write(kA, "hash", Fields(20)).ok());
+  EXPECT_EQ(LiveBytesAfter(0), kKeyBytes + kHashBytes);
+  EXPECT_EQ(LiveBytesAfter(1500), kHashBytes);
+  EXPECT_EQ(LiveBytesAfter(1000), 0u);
+  RestartA(100 * kKeyBytes);
+  EXPECT_EQ(LiveBytesAfter(0), 0u);
+  EXPECT_EQ(Count(), (Counts{{'h', 1}, {'t', 1}}));
+  cluster_.SetWallOffset(kA, -2500);
+  EXPECT_EQ(LiveBytesAfter(0), kKeyBytes + kHashBytes);
+}
+
+TEST_F(NoEvictionTest, AnExtendedValueCountsWithItsLatestSizeUntilItsLatestExpiry) {
+  LimitAWithoutB(100 * kKeyBytes);
+  ASSERT_TRUE(Write(kA, "text", testing::PutText("short", Expiry::After(1000))).ok());
+  ASSERT_TRUE(Put("text", Expiry::After(3000)).ok());
+  EXPECT_EQ(LiveBytesAfter(2000), kKeyBytes);
+  EXPECT_EQ(LiveBytesAfter(2000), 0u);
+}
+
+TEST_F(NoEvictionTest, EndedCollectionsAndTheRecordsOfTheRedisPortDoNotCount) {
+  LimitAWithoutB(100 * kKeyBytes);
+  for (const char* key : {"deleted", "emptied", "text", kScriptsKey})
+    ASSERT_TRUE(Write(kA, key, Fields(10)).ok());
+  ASSERT_TRUE(Write(kA, "deleted", action::Delete()).ok());
+  ASSERT_TRUE(Write(kA, "emptied", Fields(10, std::nullopt)).ok());
+  ASSERT_TRUE(Put("text").ok());
+  EXPECT_EQ(LiveBytesAfter(0), kKeyBytes);
+}
+
+class EachPolicyTest : public EvictorTest, public ::testing::WithParamInterface<EvictionPolicy> {
+ protected:
+  EachPolicyTest() : EvictorTest(GetParam()) {}
+};
+INSTANTIATE_TEST_SUITE_P(, EachPolicyTest,
+                         ::testing::Values(EvictionPolicy::kNoEviction, EvictionPolicy::kVolatileLru,
+                                           EvictionPolicy::kAllKeysLru, EvictionPolicy::kVolatileTtl));
+
+// One group cannot count all of them.
+TEST_P(EachPolicyTest, ManyKeysThatExpireAtOnceCostNoKeyAndNoWrite) {
+  constexpr int kExpired = 50'000;
+  LimitAWithoutB(10 * kKeyBytes);
+  Fill('k', 5, Expiry::After(kHourMs));
+  PutExpired(kExpired);
+  Fill('m', 5, Expiry::After(kHourMs));
+  cluster_.RunUntilIdle(kA);
+  EXPECT_EQ(cluster_.replica(kA).evictor().live_bytes(), 10 * kKeyBytes);
+  EXPECT_EQ(Count(), (Counts{{'_', kExpired}, {'k', 5}, {'m', 5}}));
+}
+
+TEST_P(EachPolicyTest, NoExpiredValueIsEvicted) {
+  LimitAWithoutB(10 * kKeyBytes);
+  PutExpired(100);
+  Fill('k', 11, Expiry::After(kHourMs));
+  const int keys = GetParam() == EvictionPolicy::kNoEviction ? 11 : 10;
+  EXPECT_EQ(LiveBytesAfter(1), keys * kKeyBytes);
+  EXPECT_EQ(Count(), (Counts{{'_', 100}, {'k', keys}}));
 }
 
 }  // namespace

@@ -59,10 +59,11 @@ class GarbageCollector {
                                             NodePredicate expires_for);
   // Call it at the start of each group, before these three searches.
   void BeginGroup() { pace_.BeginGroup(group_->now_ms); }
-  // How long the next group may wait before it continues one of them.
+  // How long the next group may wait before it continues one of them, or CountExpiries.
   uint64_t NextTimeoutMs() const {
     const bool is_sweeping = key_tombstones_.IsSweeping() || element_tombstones_.IsSweeping() ||
-                             table_->expiries()->IsSweeping() || table_->collections()->IsSweeping();
+                             table_->expiries()->IsSweeping() || table_->collections()->IsSweeping() ||
+                             table_->IsCountingExpiries();
     return is_sweeping ? pace_.PauseMs() : UINT64_MAX;
   }
   // Takes expired values out of the counts of the keys. Call it before DataSet::WriteTo.

@@ -350,8 +350,9 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = DeletionRefusal();
   if (refusal) return *refusal;
   if (evictor_.IsFull() && AddsLiveData(proposal) &&
-      !RemovesLiveData(proposal, data_.table(), group_.unix_ms))
-    return evictor_.FullError();
+      !RemovesLiveData(proposal, data_.table(), group_.unix_ms)) {
+    if (absl::Status status = evictor_.CheckRoom(); !status.ok()) return status;
+  }
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(std::move(proposal), std::move(tag));
 }
@@ -810,6 +811,7 @@ void Replica::ExpireDue() {
 
 // Like the writes of clients, evictions wait for a follower that is far behind.
 void Replica::LimitData(bool serves) {
+  if (node_.CanStore()) evictor_.CountExpiries();
   if (!options_.eviction.MayEvict()) return;
   if (!serves || !node_.IsDecided() || readiness() != Readiness::kReady || DeletionRefusal())
     return evictor_.StandBy();

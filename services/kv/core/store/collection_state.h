@@ -53,13 +53,16 @@ struct CollectionState {
   std::map<Origin, Counters> indexed_writes;
   VersionVector stale_writes;
   Hash128 indexed_hash;        // The sum of the indexed elements' parts of the content hash.
-  uint64_t indexed_bytes = 0;  // Their part of DataState::live_bytes.
+  uint64_t indexed_bytes = 0;  // The sum of their LiveBytesOf.
 
   // Tree keys, as in CollectionIndex.
   std::string stale_from;  // No stale entry is before it. Empty: there is none.
   std::string cursor;      // Where the present pass over the stale entries continues. Empty: no pass.
   // No pass can drop more before Horizon::stable has reached this counter.
   uint64_t awaited_counter = 0;
+
+  // The elements' part of the live data, unless the header has expired.
+  uint64_t ShownBytes() const { return has_header ? indexed_bytes : 0; }
 };
 
 // The record is under CollectionIndex::PrefixOf.

@@ -76,6 +76,7 @@ Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) 
   loaded.index.DeferSecondOrder();
   loaded.was_emptied = loaded.IsEmptied();
   loaded.needed_sweep = loaded.NeedsSweep();
+  loaded.stored_shown_bytes = loaded.state.ShownBytes();
   return last_loaded_ = &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
 }
 
@@ -121,18 +122,10 @@ void Collections::Count(Loaded* collection, absl::string_view name, const Versio
     counters = {std::min(counters.oldest, write.counter), std::max(counters.newest, write.counter)};
   }
   state.indexed_hash = Add(state.indexed_hash, part);
-  const uint64_t bytes = LiveBytesOf(collection->key.size() + name.size(), version.value->bytes.size());
-  state.indexed_bytes += bytes;
-  state_->live_bytes += bytes;
+  state.indexed_bytes += LiveBytesOf(collection->key.size() + name.size(), version.value->bytes.size());
   if (!state.has_header) return;
   Show(*collection, part);
   if (!IsGroupElement(collection->kind, name)) AnnounceGrowth(*collection);
-}
-
-// Both numbers come from the disk, so damage can make them too low.
-void Collections::SubtractBytes(Loaded* collection, uint64_t bytes) {
-  for (uint64_t* const sum : {&collection->state.indexed_bytes, &state_->live_bytes})
-    *sum -= std::min(*sum, bytes);
 }
 
 void Collections::AnnounceGrowth(const Loaded& collection) {
@@ -151,7 +144,7 @@ void Collections::StartGeneration(Loaded* collection) {
   }
   state.indexed_writes.clear();
   state.indexed_hash = {};
-  SubtractBytes(collection, state.indexed_bytes);
+  state.indexed_bytes = 0;
 }
 
 void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
@@ -211,7 +204,9 @@ void Collections::OnElement(const ElementKey& element, bool was_tombstone, size_
   if (!was_indexed.ok()) return status_.Update(was_indexed.status());
   if (*was_indexed && !part_before) return status_.Update(DamagedRecord("index"));
   if (*was_indexed) {
-    SubtractBytes(collection, LiveBytesOf(element.key.size() + element.name.size(), value_bytes_before));
+    // The sum comes from the disk, so damage can make it too low.
+    const uint64_t bytes = LiveBytesOf(element.key.size() + element.name.size(), value_bytes_before);
+    state.indexed_bytes -= std::min(state.indexed_bytes, bytes);
     state.indexed_hash = Subtract(state.indexed_hash, *part_before);
     if (state.has_header) Hide(*collection, *part_before);
   }

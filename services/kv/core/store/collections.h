@@ -40,9 +40,10 @@ class Collections {
     Value::Kind kind;
     CollectionIndex index;
     CollectionState state;
-    bool was_stored = false;  // These three describe the store.
+    bool was_stored = false;  // These four describe the store.
     bool was_emptied = false;
     bool needed_sweep = false;
+    uint64_t stored_shown_bytes = 0;
     bool is_changed = false;
     Timestamp reported = {};  // The version of the latest key event since the header was written.
     Timestamp taken = {};     // The version of the latest take, whose removals have no key events.
@@ -103,7 +104,6 @@ class Collections {
   void Show(const Loaded& collection, const Hash128& part);
   void Hide(const Loaded& collection, const Hash128& part);
   void Count(Loaded* collection, absl::string_view name, const Version& version, const Hash128& part);
-  void SubtractBytes(Loaded* collection, uint64_t bytes);
   void StartGeneration(Loaded* collection);
   void SetHeader(Loaded* collection, bool has_header, Cutoff cutoff);
   void SetCutoff(Loaded* collection, Cutoff cutoff);

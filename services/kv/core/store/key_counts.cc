@@ -14,32 +14,33 @@
 namespace lamppost::kv {
 namespace {
 
-absl::StatusOr<bool> IsEmptyCollection(const StoreReader& store, absl::string_view key, Value::Kind kind) {
-  if (!IsCollection(kind) || kind == Value::Kind::kStream) return false;
-  const auto bytes = store.Get(Space::kIndex, CollectionIndex::PrefixOf(key, kind));
-  if (!bytes.ok()) return bytes.status();
-  CollectionIndex::State index;
-  CollectionState state;
-  if (!*bytes || !DecodeCollectionState(**bytes, /*only_for_reads=*/true, &index, &state).ok()) return false;
-  return index.size == 0 && !state.is_recounting;
-}
-
 // What the index does not tell about a value.
 struct ValueFacts {
   uint64_t extension_ms = 0;
+  uint64_t value_bytes = 0;
+  uint64_t element_bytes = 0;
   bool is_empty = false;
-  size_t bytes = 0;
 };
 
-absl::StatusOr<ValueFacts> ReadValueFacts(const StoreReader& store, absl::string_view key,
-                                          bool may_be_empty) {
+absl::StatusOr<ValueFacts> FactsOf(const StoreReader& store, absl::string_view key,
+                                   const RecordView& record) {
+  ValueFacts facts = {record.extension_ms, record.value.size()};
+  if (!IsCollection(*record.kind)) return facts;
+  const auto bytes = store.Get(Space::kIndex, CollectionIndex::PrefixOf(key, *record.kind));
+  if (!bytes.ok()) return bytes.status();
+  CollectionIndex::State index;
+  CollectionState state;
+  if (!*bytes || !DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state).ok()) return facts;
+  facts.element_bytes = state.ShownBytes();
+  facts.is_empty = index.size == 0 && !state.is_recounting && record.kind != Value::Kind::kStream;
+  return facts;
+}
+
+absl::StatusOr<ValueFacts> ReadValueFacts(const StoreReader& store, absl::string_view key) {
   const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kData, key);
   if (!bytes.ok()) return bytes.status();
   const absl::StatusOr<RecordView> record = ParseRecord(*bytes ? absl::string_view(**bytes) : "");
-  if (!record.ok() || !record->kind) return ValueFacts();
-  const absl::StatusOr<bool> is_empty = may_be_empty ? IsEmptyCollection(store, key, *record->kind) : false;
-  if (!is_empty.ok()) return is_empty.status();
-  return ValueFacts{record->extension_ms, *is_empty, record->value.size()};
+  return record.ok() && record->kind ? FactsOf(store, key, *record) : ValueFacts();
 }
 
 }  // namespace
@@ -63,23 +64,25 @@ absl::StatusOr<KeyCounts> KeyCounts::Recount(const StoreReader& store) {
         record->origin >= dictionary.origins.size())
       continue;
     const Entry entry = {cursor->key(), dictionary.origins[record->origin].node_id, record->expires_unix_ms,
-                         record->extension_ms};
-    const absl::StatusOr<bool> is_empty = IsEmptyCollection(store, entry.key, *record->kind);
-    if (!is_empty.ok()) return is_empty.status();
+                         record->extension_ms, LiveBytesOf(cursor->key().size(), record->value.size())};
+    const absl::StatusOr<ValueFacts> facts = FactsOf(store, entry.key, *record);
+    if (!facts.ok()) return facts.status();
     counts.Add(entry, 1);
-    if (*is_empty) counts.AddEmptied(entry, 1);
+    counts.AddElements(entry, facts->element_bytes, 1);
+    if (facts->is_empty) counts.AddEmptied(entry, 1);
   }
   if (!cursor->status().ok()) return cursor->status();
   return counts;
 }
 
-void KeyCounts::Change(absl::string_view key, uint64_t expires_unix_ms, int sign) {
+void KeyCounts::Change(absl::string_view key, uint64_t expires_unix_ms, uint64_t bytes, int sign) {
   const std::optional<int> database = DatabaseOf(key);
   if (!database) return;
   Count& count = counts_[*database];
   count.keys += sign;
   count.expiring += expires_unix_ms == 0 ? 0 : sign;
   count.expiry_sum_unix_ms += absl::int128(expires_unix_ms) * sign;
+  live_bytes_ += bytes * sign;
   is_changed_ = true;
 }
 
@@ -88,6 +91,10 @@ bool KeyCounts::HasPassed(const Entry& entry) const {
   if (it == positions_.end()) return false;
   const auto& [unix_ms, key] = it->second;
   return entry.IndexedUnixMs() == unix_ms ? entry.key < key : entry.IndexedUnixMs() < unix_ms;
+}
+
+bool KeyCounts::Includes(const Entry& entry) const {
+  return (entry.expires_unix_ms == 0 || !HasPassed(entry)) && DatabaseOf(entry.key);
 }
 
 void KeyCounts::Add(const Entry& entry, int sign) {
@@ -100,29 +107,38 @@ void KeyCounts::AddEmptied(const Entry& entry, int sign) {
   AddUnlessPassed(entry, -sign);
 }
 
+void KeyCounts::AddElements(const Entry& header, uint64_t bytes, int sign) {
+  if (bytes == 0) return;
+  is_changed_ = true;
+  if (Includes(header)) live_bytes_ += bytes * sign;
+}
+
 // Even a value that does not count changes the record, because the stored position may be before it.
 void KeyCounts::AddUnlessPassed(const Entry& entry, int sign) {
   is_changed_ = true;
   if (entry.expires_unix_ms != 0) positions_.try_emplace(entry.writer);
-  if (entry.expires_unix_ms == 0 || !HasPassed(entry)) Change(entry.key, entry.expires_unix_ms, sign);
+  if (entry.expires_unix_ms == 0 || !HasPassed(entry))
+    Change(entry.key, entry.expires_unix_ms, entry.bytes, sign);
 }
 
-bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
-                       const OnPassed& on_passed) {
+absl::StatusOr<bool> KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
+                                       const OnPassed& on_passed) {
   const Position target = {unix_ms + 1, ""};
   const bool has_expiring =
       expiring_emptied_ > 0 || absl::c_any_of(counts_, [](const Count& each) { return each.expiring > 0; });
   for (auto& [writer, position] : positions_) {
     const bool may_pass_values = position > target || (position < target && has_expiring);
-    if (may_pass_values && !MoveWriter(store, writer, target, &visits_max, on_passed)) return false;
+    const absl::StatusOr<bool> has_arrived =
+        may_pass_values ? MoveWriter(store, writer, target, &visits_max, on_passed) : true;
+    if (!has_arrived.value_or(false)) return has_arrived;
     position = target;
   }
   return true;
 }
 
 // The position moves backward if the wall clock has done so.
-bool KeyCounts::MoveWriter(const StoreReader& store, const std::string& writer, const Position& target,
-                           size_t* room, const OnPassed& on_passed) {
+absl::StatusOr<bool> KeyCounts::MoveWriter(const StoreReader& store, const std::string& writer,
+                                           const Position& target, size_t* room, const OnPassed& on_passed) {
   constexpr size_t kBytesForAVisit = 1024;
   Position& position = positions_.at(writer);
   const bool is_forward = position < target;
@@ -132,21 +148,27 @@ bool KeyCounts::MoveWriter(const StoreReader& store, const std::string& writer, 
   const std::unique_ptr<Cursor> cursor =
       is_forward ? store.Scan(Space::kExpiries, from, to) : store.ScanReverse(Space::kExpiries, to, from);
   for (; cursor->Valid() && *room > 0; cursor->Next()) {
-    *room -= std::min(*room, reads_values && on_passed ? kVisitsForARead : 1);
+    const std::optional<uint64_t> value_bytes = DecodeExpiryValue(cursor->value());
+    const bool reads = reads_values || (on_passed && !value_bytes);
+    *room -= std::min(*room, reads && on_passed ? kVisitsForARead : 1);
     absl::StatusOr<ExpiryKey> entry = DecodeExpiryKey(cursor->key());
-    if (!entry.ok() || !IsClientKey(entry->key)) continue;
-    const absl::StatusOr<ValueFacts> facts =
-        reads_values ? ReadValueFacts(store, entry->key, expiring_emptied_ > 0) : ValueFacts();
-    if (!facts.ok()) return false;
-    *room -= std::min(*room, facts->bytes / kBytesForAVisit);
-    const uint64_t expires_unix_ms = entry->expires_unix_ms + facts->extension_ms;
-    const bool stays = is_forward && !on_passed && expires_unix_ms >= target.first;
-    if (!facts->is_empty && !stays) Change(entry->key, expires_unix_ms, is_forward ? -1 : 1);
-    if (is_forward && on_passed) on_passed(entry->key, facts->extension_ms != 0);
+    if (!entry.ok()) continue;
+    if (IsClientKey(entry->key)) {
+      const absl::StatusOr<ValueFacts> facts =
+          reads ? ReadValueFacts(store, entry->key) : ValueFacts{.value_bytes = value_bytes.value_or(0)};
+      if (!facts.ok()) return facts.status();
+      if (reads) *room -= std::min<uint64_t>(*room, facts->value_bytes / kBytesForAVisit);
+      const uint64_t bytes = LiveBytesOf(entry->key.size(), facts->value_bytes) + facts->element_bytes;
+      const uint64_t expires_unix_ms = entry->expires_unix_ms + facts->extension_ms;
+      const bool stays = is_forward && !on_passed && expires_unix_ms >= target.first;
+      if (!facts->is_empty && !stays) Change(entry->key, expires_unix_ms, bytes, is_forward ? -1 : 1);
+      if (is_forward && on_passed) on_passed(entry->key, facts->extension_ms != 0);
+    }
     position = {entry->expires_unix_ms, std::move(entry->key)};
     if (is_forward) position.second.push_back('\0');
   }
-  return !cursor->Valid() && cursor->status().ok();
+  if (!cursor->status().ok()) return cursor->status();
+  return !cursor->Valid();
 }
 
 void KeyCounts::WriteTo(WriteBatch* batch) {
@@ -167,6 +189,7 @@ void KeyCounts::WriteTo(WriteBatch* batch) {
     PutVarint(position.first, &out);
     PutString(position.second, &out);
   }
+  PutVarint(live_bytes_, &out);
   batch->Put(Space::kMeta, std::string(kCountsKey), std::move(out));
 }
 
@@ -191,6 +214,7 @@ bool KeyCounts::Decode(absl::string_view bytes) {
     Position& position = positions_[decoder.String()];
     position = {decoder.Varint(), decoder.String()};
   }
+  live_bytes_ = number();
   return decoder.Done() && is_plausible;
 }
 

@@ -1,4 +1,5 @@
-// The number of keys in each database (databases.h), kept up to date with every change.
+// The number of keys in each database (databases.h) and the size of the *live data*, which is these keys with
+// their shown elements. Both are kept up to date with every change.
 //
 // A value also ends without a change, when it expires. So the counts have a *position* for each writer in the
 // index of expiries, and leave out the values before it. MoveTo passes the entries between that position and
@@ -47,6 +48,7 @@ class KeyCounts {
     const std::string& writer;  // The node id of the version's origin.
     uint64_t expires_unix_ms;   // 0: never.
     uint64_t extension_ms = 0;
+    uint64_t bytes = 0;  // Its LiveBytesOf, without any elements.
 
     uint64_t IndexedUnixMs() const { return expires_unix_ms - extension_ms; }
   };
@@ -58,6 +60,8 @@ class KeyCounts {
   static absl::StatusOr<KeyCounts> Recount(const StoreReader& store);
 
   const Count& Of(int database) const { return counts_[database]; }
+  // Of all databases; see LiveBytesOf. Damage can make the sum wrap around.
+  uint64_t live_bytes() const { return live_bytes_; }
   // The number of expired values that the store has ever replaced.
   uint64_t expired() const { return expired_; }
 
@@ -65,15 +69,20 @@ class KeyCounts {
   void Add(const Entry& entry, int sign);
   // The same for a header whose collection has become empty, and therefore does not count.
   void AddEmptied(const Entry& entry, int sign);
+  // The same for the size of a header's elements.
+  void AddElements(const Entry& header, uint64_t bytes, int sign);
   void AddExpired() { ++expired_; }
 
-  // Makes the counts true for this time. Returns false if it has stopped after visits_max entries or at an
-  // error; the counts then include some expired values. REQUIRES: they describe this store.
+  // Makes the counts true for this time. Returns false if it has stopped after visits_max entries. Then, or
+  // after an error of the store, the counts include some expired values. REQUIRES: they describe this store.
   // on_passed: for the replica, which must then move the entries of extended values. Without it, the counts
-  // are only for reading afterwards.
-  bool MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max, const OnPassed& on_passed = {});
+  // are only for reading afterwards, and live_bytes is not exact.
+  absl::StatusOr<bool> MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
+                              const OnPassed& on_passed = {});
   // Whether the value's entry in the index is before the position.
   bool HasPassed(const Entry& entry) const;
+  // Whether such a value counts: its key belongs to a database, and the position has not passed it.
+  bool Includes(const Entry& entry) const;
 
   // Adds the record to the batch if the counts have changed.
   void WriteTo(WriteBatch* batch);
@@ -83,13 +92,14 @@ class KeyCounts {
 
   bool Decode(absl::string_view bytes);
   void AddUnlessPassed(const Entry& entry, int sign);
-  void Change(absl::string_view key, uint64_t expires_unix_ms, int sign);
-  bool MoveWriter(const StoreReader& store, const std::string& writer, const Position& target, size_t* room,
-                  const OnPassed& on_passed);
+  void Change(absl::string_view key, uint64_t expires_unix_ms, uint64_t bytes, int sign);
+  absl::StatusOr<bool> MoveWriter(const StoreReader& store, const std::string& writer, const Position& target,
+                                  size_t* room, const OnPassed& on_passed);
 
   std::array<Count, kDatabases> counts_;
+  uint64_t live_bytes_ = 0;
   std::map<std::string, Position> positions_;  // By writer.
-  // While there are none of these, MoveTo need not read the values.
+  // While there are none of these, MoveTo reads only collections, and only for live_bytes.
   int64_t expiring_emptied_ = 0;
   int64_t extended_ = 0;
   uint64_t expired_ = 0;

@@ -14,14 +14,14 @@ class KeyCountsTest : public ::testing::Test {
   void Add(const std::string& key, uint64_t expires_unix_ms) {
     WriteBatch batch;
     if (expires_unix_ms != 0) batch.Put(Space::kExpiries, EncodeExpiryKey(writer_, expires_unix_ms, key), "");
-    counts_.Add({key, writer_, expires_unix_ms}, 1);
+    counts_.Add({key, writer_, expires_unix_ms, /*extension_ms=*/0, LiveBytesOf(key.size(), 0)}, 1);
     counts_.WriteTo(&batch);
     ASSERT_TRUE(store_.Commit(batch, Durability::kSync).ok());
   }
 
   int64_t StoredKeysAt(uint64_t unix_ms) {
     KeyCounts counts = KeyCounts::Read(store_).value();
-    EXPECT_TRUE(counts.MoveTo(store_, unix_ms, SIZE_MAX));
+    EXPECT_TRUE(counts.MoveTo(store_, unix_ms, SIZE_MAX).value());
     return counts.Of(0).keys;
   }
 
@@ -38,16 +38,28 @@ TEST_F(KeyCountsTest, CountsEachDatabaseWithoutThePortsOwnKeys) {
 
 TEST_F(KeyCountsTest, ContinuesWithinOneMillisecond) {
   for (const char* key : {"a", "b", "c"}) Add(key, 100);
-  EXPECT_FALSE(counts_.MoveTo(store_, 100, /*visits_max=*/2));
+  EXPECT_FALSE(counts_.MoveTo(store_, 100, /*visits_max=*/2).value());
   Add("aa", 100);
   Add("d", 100);
   EXPECT_EQ(counts_.Of(0).keys, 2);
   EXPECT_EQ(StoredKeysAt(100), 0);
 }
 
+// The entries of the ledger expire, too.
+TEST_F(KeyCountsTest, ContinuesBehindSystemRecords) {
+  WriteBatch batch;
+  for (const char name : {'a', 'b', 'c'})
+    batch.Put(Space::kExpiries, EncodeExpiryKey(writer_, 50, std::string{'\0', name}), "");
+  ASSERT_TRUE(store_.Commit(batch, Durability::kSync).ok());
+  Add("key", 100);
+  EXPECT_FALSE(counts_.MoveTo(store_, 100, /*visits_max=*/2).value());
+  EXPECT_TRUE(counts_.MoveTo(store_, 100, /*visits_max=*/2).value());
+  EXPECT_EQ(counts_.Of(0).keys, 0);
+}
+
 TEST_F(KeyCountsTest, FollowsAWallClockThatFalls) {
   Add("early", 100);
-  ASSERT_TRUE(counts_.MoveTo(store_, 1'000'000, SIZE_MAX));
+  ASSERT_TRUE(counts_.MoveTo(store_, 1'000'000, SIZE_MAX).value());
   Add("late", 200);
   EXPECT_EQ(StoredKeysAt(200), 0);
   EXPECT_EQ(StoredKeysAt(199), 1);

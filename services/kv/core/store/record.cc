@@ -14,7 +14,7 @@ namespace {
 
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
-constexpr uint8_t kHasSizes = 0x02;  // Otherwise they are 0.
+constexpr uint8_t kHasKeyTombstones = 0x02;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kHasHiddenHash = 0x10;
@@ -158,18 +158,14 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutBigEndian64(node.birth, &out);
   const bool has_hidden_hash = data.hidden_hash != ContentHash();
   const bool has_key_gc_watermark = data.key_gc_watermark != data.gc_watermark;
-  const bool has_sizes = data.live_bytes != 0 || data.key_tombstones != 0;
   out.push_back(static_cast<char>(
       (node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0) |
       (has_hidden_hash ? kHasHiddenHash : 0) | (node.cluster_id.value != 0 ? kHasClusterId : 0) |
       (node.cluster_id.is_final ? kClusterIdIsFinal : 0) | (has_key_gc_watermark ? kHasKeyGcWatermark : 0) |
-      (has_sizes ? kHasSizes : 0)));
+      (data.key_tombstones != 0 ? kHasKeyTombstones : 0)));
   if (node.cluster_id.value != 0) PutBigEndian64(node.cluster_id.value, &out);
   if (has_key_gc_watermark) PutVersionVector(data.key_gc_watermark, &out);
-  if (has_sizes) {
-    PutVarint(data.live_bytes, &out);
-    PutVarint(data.key_tombstones, &out);
-  }
+  if (data.key_tombstones != 0) PutVarint(data.key_tombstones, &out);
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
@@ -206,10 +202,7 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
     return DamagedRecord("state");
   state.key_gc_watermark =
       (flags & kHasKeyGcWatermark) != 0 ? GetVersionVector(&decoder) : state.gc_watermark;
-  if (flags & kHasSizes) {
-    state.live_bytes = decoder.Varint();
-    state.key_tombstones = decoder.Varint();
-  }
+  if (flags & kHasKeyTombstones) state.key_tombstones = decoder.Varint();
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
   for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones})
@@ -336,6 +329,18 @@ absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes) {
   if (!decoder.ok()) return DamagedRecord("expiry");
   expiry.key = std::string(decoder.rest());
   return expiry;
+}
+
+std::string EncodeExpiryValue(Value::Kind kind, size_t value_bytes) {
+  std::string out;
+  if (!IsCollection(kind)) PutVarint(value_bytes, &out);
+  return out;
+}
+
+std::optional<uint64_t> DecodeExpiryValue(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  const uint64_t value_bytes = decoder.Varint();
+  return decoder.Done() ? std::make_optional(value_bytes) : std::nullopt;
 }
 
 }  // namespace lamppost::kv

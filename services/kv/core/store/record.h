@@ -93,7 +93,7 @@ struct Dictionary {
   std::vector<FloorEntry> floor;
 };
 
-// Returns what a key or element with a value adds to DataState::live_bytes. The key of an element includes
+// Returns what a key or element with a value adds to KeyCounts::live_bytes. The key of an element includes
 // its name. The constant stands for the rest of the record, and for its entries in the indexes.
 constexpr uint64_t LiveBytesOf(size_t key_bytes, size_t value_bytes) {
   return key_bytes + value_bytes + 64;
@@ -103,7 +103,6 @@ constexpr uint64_t LiveBytesOf(size_t key_bytes, size_t value_bytes) {
 struct DataState {
   VersionVector version_vector;
   uint64_t keys = 0;            // Keys with a value, without system keys and elements.
-  uint64_t live_bytes = 0;      // Of these keys and their indexed elements; see LiveBytesOf.
   uint64_t tombstones = 0;      // Also those of elements.
   uint64_t key_tombstones = 0;  // Without those of elements.
   uint64_t max_write = 0;       // The greatest counter of all known writes.
@@ -232,6 +231,11 @@ struct ExpiryKey {
 };
 std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key);
 absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes);
+// The value of such an entry is the size that a string had when it got the entry. It is empty for a
+// collection, whose size changes with its elements.
+std::string EncodeExpiryValue(Value::Kind kind, size_t value_bytes);
+// Returns nothing unless the bytes are a size.
+std::optional<uint64_t> DecodeExpiryValue(absl::string_view bytes);
 
 }  // namespace lamppost::kv
 

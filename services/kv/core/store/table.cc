@@ -46,6 +46,7 @@ absl::Status Table::Load() {
   absl::StatusOr<KeyCounts> counts = KeyCounts::Read(*store_);
   if (!counts.ok()) return counts.status();
   counts_ = *std::move(counts);
+  live_bytes_ = counts_.live_bytes();
   return log_.Load(*store_);
 }
 
@@ -307,8 +308,10 @@ absl::Status Table::Drop(const std::string& key) {
   }
   if (!(*slot)->now->is_tombstone && IsClientKey(key)) Announce(*slot, nullptr, /*now_unix_ms=*/0);
   const std::optional<VersionSummary> before = (*slot)->now;
+  live_bytes_ -= LiveBytesOfOwner(**slot);
   Clear(*slot);
   UpdateCollections(**slot, before, nullptr);
+  live_bytes_ += LiveBytesOfOwner(**slot);
   return absl::OkStatus();
 }
 
@@ -358,9 +361,6 @@ void Table::Clear(Slot* slot) {
     if (count != nullptr && *count > 0) --*count;
     if (slot->now->is_tombstone && IsClientKey(slot->key) && state_->key_tombstones > 0)
       --state_->key_tombstones;
-    if (count == &state_->keys)
-      state_->live_bytes -=
-          std::min(state_->live_bytes, LiveBytesOf(slot->key.size(), slot->now->value_bytes));
   }
   slot->now.reset();
   std::string().swap(slot->record);
@@ -424,6 +424,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
     key_changes_.Of(slot->key).expired_unix_ms = before->expires_unix_ms;
   }
   std::string memory = slot->record.size() <= kKeptBytesMax ? std::move(slot->record) : "";
+  live_bytes_ -= LiveBytesOfOwner(*slot);
   Clear(slot);
   const uint64_t extension_ms = ExtensionOf(*slot, version);
   slot->record = encoder_.Encode(version, arrival, extension_ms, std::move(memory));
@@ -439,54 +440,80 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .value_bytes = version.value ? version.value->bytes.size() : 0};
   if (part) HashOf(*slot).Add(slot->key, *part);
   if (version.IsTombstone() && IsClientKey(slot->key)) ++state_->key_tombstones;
-  uint64_t* const count = CountOf(*slot);
-  if (count != nullptr) ++*count;
-  if (count == &state_->keys) state_->live_bytes += LiveBytesOf(slot->key.size(), slot->now->value_bytes);
+  if (uint64_t* const count = CountOf(*slot)) ++*count;
   state_->max_write = std::max(state_->max_write, version.timestamp.counter);
   if (greatest_key_ && slot->key > *greatest_key_) *greatest_key_ = slot->key;
   UpdateCollections(*slot, before, &version);
+  live_bytes_ += LiveBytesOfOwner(*slot);
 }
 
-// An element can empty or fill a collection without a change of its header. An unreadable header stays in the
-// counts.
+uint64_t Table::LiveBytesAt(absl::string_view key) {
+  const auto it = slot_of_.find(key);
+  return it == slot_of_.end() ? 0 : LiveBytesOfOwner(*it->second);
+}
+
+uint64_t Table::LiveBytesOfOwner(const Slot& slot) {
+  if (IsElementKey(slot.key)) {
+    const absl::string_view key = OwnerOf(slot.key);
+    return IsClientKey(key) ? LiveBytesAt(key) : 0;
+  }
+  if (!slot.now || slot.now->is_tombstone || !IsClientKey(slot.key)) return 0;
+  const KeyCounts::Entry entry = EntryOf(slot, *slot.now);
+  if (!counts_.Includes(entry)) return 0;
+  if (!IsCollection(slot.now->kind)) return entry.bytes;
+  const Collections::Loaded* const collection = collections_.Find(slot.key, slot.now->kind);
+  return collection->IsEmptied() ? 0 : entry.bytes + collection->state.ShownBytes();
+}
+
+// An element can empty, fill or resize a collection without a change of its header. An unreadable header
+// stays in the counts.
 void Table::AddStagedChanges(KeyCounts* counts) {
   for (const auto& slot : slots_) {
     NoteProgress(1);
     if (!slot->changed || !IsClientKey(slot->key)) continue;
     const bool had_value = slot->stored && !slot->stored->is_tombstone;
     const bool has_value = slot->now && !slot->now->is_tombstone;
-    if (had_value && has_value && slot->stored->expires_unix_ms == 0 && slot->now->expires_unix_ms == 0)
+    if (had_value && has_value && slot->stored->expires_unix_ms == 0 && slot->now->expires_unix_ms == 0 &&
+        slot->stored->value_bytes == slot->now->value_bytes)
       continue;
     if (had_value) counts->Add(EntryOf(*slot, *slot->stored), -1);
     if (has_value) counts->Add(EntryOf(*slot, *slot->now), 1);
   }
   for (const auto& [prefix, collection] : collections_.loaded()) {
-    if (!collection.was_emptied && !collection.IsEmptied()) continue;
+    const bool is_same = collection.was_emptied == collection.IsEmptied() &&
+                         collection.stored_shown_bytes == collection.state.ShownBytes();
+    if (is_same && !Keeps(collection.key)) continue;
     const Slot* const slot = SlotOf(collection.key).value_or(nullptr);
-    if (slot == nullptr || (!slot->changed && collection.was_emptied == collection.IsEmptied())) continue;
-    if (collection.was_emptied && slot->stored) counts->AddEmptied(EntryOf(*slot, *slot->stored), -1);
-    if (collection.IsEmptied() && slot->now) counts->AddEmptied(EntryOf(*slot, *slot->now), 1);
+    if (slot == nullptr || (is_same && !slot->changed)) continue;
+    if (slot->stored) {
+      const KeyCounts::Entry header = EntryOf(*slot, *slot->stored);
+      counts->AddElements(header, collection.stored_shown_bytes, -1);
+      if (collection.was_emptied) counts->AddEmptied(header, -1);
+    }
+    if (slot->now) {
+      const KeyCounts::Entry header = EntryOf(*slot, *slot->now);
+      counts->AddElements(header, collection.state.ShownBytes(), 1);
+      if (collection.IsEmptied()) counts->AddEmptied(header, 1);
+    }
   }
 }
 
-bool Table::MoveCounts(uint64_t now_unix_ms, size_t visits_max) {
-  return counts_.MoveTo(*store_, now_unix_ms, visits_max, [this](const std::string& key, bool is_extended) {
-    if (is_extended || slot_of_.contains(key)) MoveExpiryEntry(key);
-  });
-}
-
+// After an error, the counts stay where they are until the next step.
 KeyCounts Table::CountKeys(uint64_t now_unix_ms, size_t visits_max) {
-  MoveCounts(now_unix_ms, visits_max);
+  const auto on_passed = [this](const std::string& key, bool is_extended) {
+    if (is_extended || slot_of_.contains(key)) MoveExpiryEntry(key);
+  };
+  is_counting_expiries_ = !counts_.MoveTo(*store_, now_unix_ms, visits_max, on_passed).value_or(true);
+  counted_unix_ms_ = now_unix_ms;
   KeyCounts counts = counts_;
   AddStagedChanges(&counts);
+  live_bytes_ = counts.live_bytes();
   return counts;
 }
 
-void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max) {
-  constexpr uint64_t kIntervalMs = 100;
-  const uint64_t interval = now_unix_ms / kIntervalMs;
-  if (interval != counted_interval_ && MoveCounts(now_unix_ms, reads_max * KeyCounts::kVisitsForARead))
-    counted_interval_ = interval;
+void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max, uint64_t step_ms) {
+  if (is_counting_expiries_ || now_unix_ms / step_ms != counted_unix_ms_ / step_ms)
+    CountKeys(now_unix_ms, reads_max * KeyCounts::kVisitsForARead);
 }
 
 // Removes the old entry of the expiry first, because two versions of a key can have the same one.
@@ -509,7 +536,8 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
     log_.Add(now.origin, now.counter, key);
   }
   if (now.expires_unix_ms != 0) {
-    if (!keeps_entry) batch->Put(Space::kExpiries, expiry_key_of(now), "");
+    if (!keeps_entry)
+      batch->Put(Space::kExpiries, expiry_key_of(now), EncodeExpiryValue(now.kind, now.value_bytes));
     expiries_.Note(OriginOf(now).node_id, now.expires_unix_ms - now.extension_ms);
   }
   batch->Put(Space::kData, key, std::exchange(slot->record, {}));
@@ -549,6 +577,7 @@ void Table::WriteTombstoneLists(bool of_elements, WriteBatch* batch) {
 bool Table::WriteTo(WriteBatch* batch) {
   batch->Reserve(slots_.size());
   AddStagedChanges(&counts_);
+  live_bytes_ = counts_.live_bytes();
   counts_.WriteTo(batch);
   bool has_records = false;
   for (const auto& slot : slots_) {

@@ -163,8 +163,15 @@ class Table {
   // Returns the counts of the keys with all staged changes. visits_max: as for KeyCounts::MoveTo.
   KeyCounts CountKeys(uint64_t now_unix_ms, size_t visits_max);
   const KeyCounts& committed_counts() const { return counts_; }
-  // Lets the stored counts follow the time. Call it in each group, before WriteTo.
-  void CountExpiries(uint64_t now_unix_ms, size_t reads_max);
+  // Lets the stored counts follow the time, in steps of step_ms. Call it in each group, before WriteTo.
+  void CountExpiries(uint64_t now_unix_ms, size_t reads_max, uint64_t step_ms = 100);
+  // Whether the latest of these two calls has left some expired values in the counts, for lack of visits.
+  bool IsCountingExpiries() const { return is_counting_expiries_; }
+  // As KeyCounts::live_bytes, with the staged changes. The elements that a recount finds may be missing until
+  // WriteTo.
+  uint64_t live_bytes() const { return static_cast<int64_t>(live_bytes_) < 0 ? 0 : live_bytes_; }
+  // Returns the part of it that belongs to a client's key, or 0 unless this group has read the key.
+  uint64_t LiveBytesAt(absl::string_view key);
 
   // The number of all tombstones. DataState::tombstones excludes those of system keys.
   uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
@@ -245,9 +252,11 @@ class Table {
   // As RecordView::extension_ms, for a new version of the slot.
   uint64_t ExtensionOf(const Slot& slot, const Version& version) const;
   KeyCounts::Entry EntryOf(const Slot& slot, const VersionSummary& version) const {
-    return {slot.key, OriginOf(version).node_id, version.expires_unix_ms, version.extension_ms};
+    return {slot.key, OriginOf(version).node_id, version.expires_unix_ms, version.extension_ms,
+            LiveBytesOf(slot.key.size(), version.value_bytes)};
   }
-  bool MoveCounts(uint64_t now_unix_ms, size_t visits_max);
+  // Returns the live bytes of the slot's key. For an element, that is the key of its collection.
+  uint64_t LiveBytesOfOwner(const Slot& slot);
   // Returns the count that includes the slot's present version, or null. REQUIRES: it has a version.
   uint64_t* CountOf(const Slot& slot);
   // Removes the slot's present version, also from the counts and the hash.
@@ -269,8 +278,10 @@ class Table {
   WriteLog log_;
   ExpirySearch expiries_;
   Collections collections_;
-  KeyCounts counts_;               // Of the committed versions.
-  uint64_t counted_interval_ = 0;  // The time of the latest complete CountExpiries.
+  KeyCounts counts_;              // Of the committed versions.
+  uint64_t counted_unix_ms_ = 0;  // The time to which they have last moved, or are moving.
+  bool is_counting_expiries_ = false;
+  uint64_t live_bytes_ = 0;  // May wrap around below 0.
   MergeObserver merge_observer_;
   ElementObserver element_observer_;
   std::function<void()> progress_observer_;

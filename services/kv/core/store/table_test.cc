@@ -299,7 +299,7 @@ TEST_F(TableTest, AnExtensionLeavesTheIndexAloneUntilItsEntryIsDue) {
   };
   const auto stored_keys_at = [this](uint64_t unix_ms) {
     KeyCounts counts = KeyCounts::Read(storage_).value();
-    counts.MoveTo(storage_, unix_ms, SIZE_MAX);
+    EXPECT_TRUE(counts.MoveTo(storage_, unix_ms, SIZE_MAX).value());
     return counts.Of(0).keys;
   };
   put(1, 1000);

@@ -236,7 +236,7 @@ KeyCounts Transaction::CountKeys(size_t visits_max) {
         table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, visits_max);
     Fail(read.status());
     counts_ = std::make_unique<KeyCounts>(std::move(read).value_or(KeyCounts()));
-    if (table_ == nullptr) counts_->MoveTo(*store_, now_unix_ms_, visits_max);
+    if (table_ == nullptr) counts_->MoveTo(*store_, now_unix_ms_, visits_max).IgnoreError();
   }
   KeyCounts counts = *counts_;
   const std::string writer;

@@ -175,7 +175,6 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
   }
   if (tombstones != state.records.tombstones) return "counts its tombstones wrongly";
   if (live_bytes != state.indexed_bytes) return "counts its bytes wrongly";
-  counted->live_bytes += live_bytes;
   if (size != index.size()) return absl::StrCat("has ", size, " elements, but counts ", index.size());
   if (RankedOrderOf(kind) && !HasExactRanks(index, *RankedOrderOf(kind))) return "has a wrong rank";
   if (kind == Value::Kind::kStream && !HasExactGroups(index)) return "indexes its groups wrongly";
@@ -216,13 +215,37 @@ std::string AuditCollections(const StoreReader& store, const std::map<std::strin
   return index_keys.empty() ? "" : "the index of the collections has a record without a use";
 }
 
+// REQUIRES: the collections have passed their audit.
+uint64_t LiveBytesAt(const StoreReader& store, const std::map<std::string, Version>& versions,
+                     uint64_t unix_ms) {
+  uint64_t bytes = 0;
+  for (const auto& [key, version] : versions) {
+    if (!IsClientKey(key) || !DatabaseOf(key) || !version.IsVisible(unix_ms)) continue;
+    CollectionState state;
+    if (version.IsHeader()) {
+      const Value::Kind kind = version.value->kind;
+      CollectionIndex::State index;
+      DecodeCollectionState(**store.Get(Space::kIndex, CollectionIndex::PrefixOf(key, kind)),
+                            /*only_for_reads=*/false, &index, &state)
+          .IgnoreError();
+      if (index.size == 0 && !state.is_recounting && kind != Value::Kind::kStream) continue;
+    }
+    bytes += LiveBytesOf(key.size(), version.value->bytes.size()) + state.indexed_bytes;
+  }
+  return bytes;
+}
+
 // Compares them before all expiries, and after them.
-std::string AuditKeyCounts(const StoreReader& store) {
+std::string AuditKeyCounts(const StoreReader& store, const std::map<std::string, Version>& versions) {
   KeyCounts kept = KeyCounts::Read(store).value();
   KeyCounts counted = KeyCounts::Recount(store).value();
+  const KeyCounts::OnPassed ignore = [](const std::string&, bool) {};
   for (const uint64_t unix_ms : {uint64_t{0}, kUnixMsMax}) {
-    kept.MoveTo(store, unix_ms, SIZE_MAX);
-    if (unix_ms != 0) counted.MoveTo(store, unix_ms, SIZE_MAX);
+    kept.MoveTo(store, unix_ms, SIZE_MAX, ignore).IgnoreError();
+    if (unix_ms != 0) counted.MoveTo(store, unix_ms, SIZE_MAX, ignore).IgnoreError();
+    const uint64_t live_bytes = LiveBytesAt(store, versions, unix_ms);
+    if (kept.live_bytes() != live_bytes || counted.live_bytes() != live_bytes)
+      return "the size of the live data is wrong";
     for (int database = 0; database < kDatabases; ++database) {
       if (kept.Of(database) != counted.Of(database)) return "the counts of the keys are wrong";
     }
@@ -251,8 +274,6 @@ std::string Audit(const StoreReader& store) {
     if (!IsValidVersionOf(key, version)) return "a version does not fit its key";
     if (!IsSystemKey(key) && version.IsTombstone()) ++counted.tombstones;
     if (IsClientKey(key)) ++(version.value ? counted.keys : counted.key_tombstones);
-    if (IsClientKey(key) && version.value)
-      counted.live_bytes += LiveBytesOf(key.size(), version.value->bytes.size());
     if (version.expires_unix_ms != 0) {
       const KeyCounts::Entry entry = {key, version.timestamp.origin.node_id, version.expires_unix_ms,
                                       ParseRecord(**store.Get(Space::kData, key))->extension_ms};
@@ -271,7 +292,7 @@ std::string Audit(const StoreReader& store) {
   if (wrong.empty()) wrong = CompareTombstones(store, versions, state->listed_tombstones);
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
   if (wrong.empty()) wrong = AuditCollections(store, versions, &counted);
-  if (wrong.empty()) wrong = AuditKeyCounts(store);
+  if (wrong.empty()) wrong = AuditKeyCounts(store, versions);
   if (!wrong.empty()) return wrong;
   if (counted.recounts != state->recounts || counted.sweeps != state->sweeps)
     return "the state counts the recounts or sweeps wrongly";
@@ -280,7 +301,6 @@ std::string Audit(const StoreReader& store) {
     return absl::StrCat("the state counts ", state->keys, " keys and ", state->tombstones,
                         " tombstones, but the store has ", counted.keys, " and ", counted.tombstones);
   }
-  if (counted.live_bytes != state->live_bytes) return "the state counts the live bytes wrongly";
   if (counted.hash != state->hash || counted.hidden_hash != state->hidden_hash)
     return "the content hash does not match the stored versions";
   if (counted.max_write > state->max_write)
