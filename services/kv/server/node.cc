@@ -777,6 +777,9 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
     return refuse(reasons::kMemberNotInSync,
                   "it is not the primary, and may lack writes that the damage has destroyed");
   }
+  // The replacement of the caller's store would not count as new, which would end the wait; see loss.h.
+  if (const std::optional<FailoverStatus> status = driver_->route().status(); status && status->loss)
+    return refuse(reasons::kNotPrimary, "it waits for 'lamppost hand-over --force' after a loss");
   return absl::OkStatus();
 }
 
