@@ -361,6 +361,24 @@ TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   EXPECT_EQ(Rejoin().size(), 20u);
 }
 
+TEST_F(AbsentMemberTest, AMemberThatGetsRoomWhileItPrunesDoesNotCoverTheSkippedValues) {
+  Put(kA, "old", "1");
+  Settle();
+  Cut();
+  Delete(kA, "old");
+  for (int i = 0; i < 60; ++i) Put(kA, absl::StrCat("new", i), std::string(100'000, 'x'));  // Over a window.
+  SetDiskShort(kA);
+  Pass(kGiveUpMs);
+  SetDiskFull(kB);
+  Mend();
+  RunUntil([&] { return cluster_.replica(kB).IsFilling(); });
+  cluster_.Run(kB, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  // These writes overflow the backlog, so a catch-up follows the last chunk at once.
+  for (int i = 0; i < 200; ++i) Put(kA, "later", std::string(100'000, 'a' + i % 2));
+  RunUntil([&] { return !cluster_.replica(kB).IsFilling(); });
+  EXPECT_EQ(StoredAt(kB).count("new0"), 1u);
+}
+
 class RetainedTombstoneTest : public AbsentMemberTest {
  protected:
   RetainedTombstoneTest() : AbsentMemberTest(/*tombstone_retention_ms=*/kHourMs) {}

@@ -215,9 +215,12 @@ void Receiver::Merged(LinkId link, const SyncMessage& message, uint64_t now_ms) 
   }
 }
 
+// The sender does not wait for the refusal of the last chunk, and may already have sent its later writes.
+// These must not build on that chunk, or the version vector would cover the skipped values.
 void Receiver::Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms) {
   MergedFull(link, message, now_ms);
   if (full_) full_->is_pruning = true;
+  if (message.last) senders_.erase(message.clock.origin.node_id);
 }
 
 void Receiver::LinkDown(LinkId link, uint64_t now_ms) {
