@@ -166,7 +166,10 @@ Node* Faults::InSyncPrimary() const {
 // of their timeouts may still be about to end.
 bool Faults::AwaitSettled() {
   const uint64_t notice_ms = 200 + 4 * (run_->setup.delay_max_us + run_->setup.flush_max_us) / 1000;
-  while (run_->now_ms() < ends_ms_) Wait(ends_ms_ - run_->now_ms());
+  while (run_->now_ms() < ends_ms_) {
+    Wait(ends_ms_ - run_->now_ms());
+    ActAsOperator();
+  }
   Wait(std::max(cluster_->witness.last_arrival_ms(), run_->now_ms() + notice_ms) - run_->now_ms());
   for (const uint64_t limit_ms = run_->now_ms() + kSettleMs; run_->now_ms() < limit_ms; Wait(5)) {
     // The narrowest link carries 250 versions a second. Clients can write as many, so that no catch-up ends.

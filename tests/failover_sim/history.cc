@@ -33,6 +33,11 @@ bool History::IsUnacknowledged(const Timestamp& write) const {
   return first != end && std::all_of(first, end, [](const auto& writer) { return !writer.second->reply; });
 }
 
+bool History::Reaps(const Timestamp& write) const {
+  const auto writer = writers_.find(write);
+  return writer != writers_.end() && writer->second->commands.front().kind == Command::Kind::kReap;
+}
+
 bool History::Renames(const Timestamp& write, const std::string& key) const {
   const auto renames = [&](const Command& each) {
     return each.kind == Command::Kind::kRename && each.key == key;

@@ -37,6 +37,8 @@ class History {
   // Whether the write is that of a call without a reply so far.
   bool IsUnacknowledged(const Timestamp& write) const;
   bool IsOfRedisClient(const Timestamp& write) const { return writers_.contains(write); }
+  // Whether the write is the tombstone of an expired value.
+  bool Reaps(const Timestamp& write) const;
   bool Renames(const Timestamp& write, const std::string& key) const;
   // Returns an acknowledged call whose write the vector does not cover, or null.
   CallPtr FindMissing(const VersionVector& writes) const;

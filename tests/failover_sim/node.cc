@@ -108,7 +108,8 @@ void Node::Start(RedisMode mode) {
           run_->Count("event a write shares a header");
         if (!held || !version.replaces_expired || version.arrival.way != Arrival::Way::kWritten) return;
         if (IsEviction(version)) return;  // It counts as a deletion.
-        CheckSweep(key, *held);
+        // If both nodes have removed an expired value, the merge of their tombstones removes nothing.
+        if (!cluster_->history.Reaps(*held)) CheckSweep(key, *held);
         if (replica_->ExpiresEarly() && IsClientKey(key)) NoteEarlyExpiry(key, version);
       });
   port_ = std::make_unique<Port>(this, cluster_);
@@ -632,8 +633,11 @@ void Node::Publish(bool has_written) {
   published_.is_protected = witness && witness->problem.empty();
   const ElectionState& state = failover_->state();
   const std::optional<LossStatus>& loss = failover_->status().loss;
-  published_.asks_for_force = loss && loss->node_to_force == NodeId(index_) && state.loss != Loss::kNone &&
-                              state.loss != Loss::kUnknown;
+  if (state.loss != Loss::kNone && state.loss != Loss::kUnknown && !cluster_->has_lost_disk)
+    run_->Fail("asks", absl::StrCat(NodeId(index_), " reports a loss, although no disk has lost a write"));
+  const bool may_resolve = state.loss == Loss::kUnknown && (!witness->answers || !witness->named.empty());
+  published_.asks_for_force =
+      loss && loss->node_to_force == NodeId(index_) && state.loss != Loss::kNone && !may_resolve;
   if (published_.state != state || has_written) CheckWhole();
   if (published_.state == state) return;
   constexpr const char* kRoles[] = {"waiting", "candidate", "voter", "primary", "replica"};
@@ -831,7 +835,7 @@ void Node::CheckSweep(const std::string& key, const Timestamp& write) {
     if (member.node_id == NodeId(index_)) continue;  // It may have made the write in this very group.
     if (!cluster_->nodes[NodeOf(member.node_id)]->published().version_vector.Covers(write))
       run_->Fail("sweep", absl::StrCat(NodeId(index_), " removes ", key, ", although ", member.node_id,
-                                       " lacks its write"));
+                                       " lacks its write ", ToString(write)));
   }
 }
 

@@ -48,7 +48,7 @@ class NamedStoreTest(LossTest):
         self.a.empty_disk()
         self.a.start()
         self.b.start()
-        self.assert_waits_until_forced(self.b, self.a, "A has lost its store, and with it the writes")
+        self.assert_waits_until_forced(self.b, self.a, "A has lost its store, and with it any writes")
         self.assert_after_recovery(self.b, id="1")
 
     def test_a_backup_waits_for_the_operator_and_then_counts(self):
@@ -56,7 +56,7 @@ class NamedStoreTest(LossTest):
         restore(self.a, backup, "--same-cluster")
         self.a.start()
         self.b.start()
-        self.assert_waits_until_forced(self.b, self.a, "A has lost its store, and with it the writes")
+        self.assert_waits_until_forced(self.b, self.a, "A has lost its store, and with it any writes")
         self.assert_after_recovery(self.b, id="2")
 
     def test_the_store_that_returns_after_all_ends_the_wait(self):

@@ -661,7 +661,13 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
     if (!IsAnswerOfPeer(result, survivor, peer)) continue;
-    if (survivor.redis().has_loss() && result.response.redis().has_loss()) continue;
+    const std::string& to_force = result.response.redis().loss().node_to_force();
+    if (survivor.redis().has_loss() && to_force == survivor.node_id()) continue;
+    if (to_force == node_id) {
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
+                       absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id,
+                                    " has the data that is left; force that node"));
+    }
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
         absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still answers at ",
@@ -673,16 +679,19 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
 
 std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   const std::string node_id = Printable(survivor.node_id());
-  if (survivor.redis().has_loss()) {
-    return absl::StrCat("Forcing ", node_id,
-                        " to serve accepts a loss: ", Printable(survivor.redis().loss().description()),
-                        ".\nIf the lost store turns up later, do not start a node with it; 'lamppost rescue' "
-                        "finds the writes that only it has.\n");
+  if (survivor.redis().loss().node_to_force() == survivor.node_id()) {
+    return absl::StrCat(
+        "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.redis().loss().description()),
+        ".\nAfterwards, raise the counters from which your application takes its ids. If the lost store "
+        "turns up later, do not start a node with it; 'lamppost rescue' finds the writes that only it "
+        "has.\n");
   }
   std::string warning = absl::StrCat(
       "Forcing ", node_id,
       " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
       "given twice.\n");
+  if (survivor.keys() == 0)
+    absl::StrAppend(&warning, node_id, " has no keys, so it would serve an empty database.\n");
   const auto& named = survivor.redis().witness().named();
   if (named.size() == 1 && named[0] != survivor.node_id()) {
     const std::string peer_id = Printable(named[0]);

@@ -215,13 +215,17 @@ void Failover::ConfigureReplica() {
 
 // Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
 // result of this function, so a new store never acts on news from before its own start.
+//
+// Suppose that A has lost its store during a full Sync to B, starts empty, and ends its wait before B
+// returns. A is then no longer new, but it must stop for B's mix of old and new data, too.
 void Failover::UpdateLoss() {
   state_.loss = FindOwnLoss();
   const Heartbeat& peer = detector_.latest();
   if (state_.loss != Loss::kNone || record_.is_forced) {
     pending_loss_ = state_.loss;
   } else if (peer.boot_id != 0) {
-    pending_loss_ = state_.is_store_new ? peer.state.loss : Loss::kNone;
+    const bool is_shared = state_.is_store_new || (!peer.state.is_store_new && peer.heard.sent_ms != 0);
+    pending_loss_ = is_shared ? peer.state.loss : Loss::kNone;
   }
   record_.loss = pending_loss_ == Loss::kUnknown ? Loss::kNone : pending_loss_;
 }
@@ -375,7 +379,7 @@ void Failover::StepAs(Primary* primary) {
   }
   if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) {
     is_admitted_ = false;
-    return BecomeWaiting("it lacks writes that its peer has lost");
+    return BecomeWaiting("acknowledged writes have gone with a lost store");
   }
   using enum InSyncSet::Rejoin;
   const bool needs_replica = !MayServe() && route_.kind != Route::Kind::kExecute;
@@ -422,7 +426,7 @@ void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   } else if (state_.is_stopping && !other.is_stopping) {
     // The successor can serve alone only once the witness's record names it.
     if (!HasInSyncPeer() || !AwaitsRelease()) Resign("", "it is stopping", primary);
-  } else if (other.service_level > state_.service_level && !other.is_stopping &&
+  } else if (other.service_level > state_.service_level && !other.is_stopping && other.loss == Loss::kNone &&
              (state_.epoch.Includes(peer.origin()) || state_.service_level == ServiceLevel::kUnready)) {
     Resign(peer.node_id(), "it is full, damaged or lacks data", primary);
   }
@@ -588,7 +592,11 @@ bool Failover::HasWholeTransactions() const {
 // catch-up. Once this node is in sync again, the parts belong to the data, and must not bar its later claims.
 void Failover::AcceptOrphanedParts() {
   if (!state_.is_in_sync) return;
-  if (MayServe() || HasInSyncPeer()) replica_->AbandonOrphanedFullSync();
+  if ((MayServe() || HasInSyncPeer()) && replica_->HasOrphanedFullSync()) {
+    report_.Log("goes on with a mix of old and new data, because no node has the rest of its full Sync",
+                Severity::kWarning);
+    replica_->AbandonOrphanedFullSync();
+  }
   for (const auto& [origin, counter] : replica_->UnfinishedParts()) {
     if (origin != detector_.latest().sender) record_.accepted_parts.Raise(origin, counter);
   }

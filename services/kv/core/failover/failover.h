@@ -203,7 +203,7 @@ class Failover {
   bool has_claim_ = false;    // Only with Aim::kClaim, and then the node is the primary. It is never stored.
   bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
   bool has_stopped_ = false;
-  Loss pending_loss_;  // That of this store. A new store also waits for that of its peer.
+  Loss pending_loss_;  // That of this store or of its peer; see UpdateLoss.
 
   uint64_t stepped_ms_ = 0;  // The latest Step.
   uint64_t alive_ms_ = 0;    // The same, or the latest KeepAlive without a long pause before it.

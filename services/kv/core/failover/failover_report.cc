@@ -94,8 +94,7 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   Log(absl::StrCat("the loss of a node could stop the service: ", problem), Severity::kWarning);
 }
 
-// Two new stores need no operator while they wait for the witness. While the peer is not reached, the
-// operator can only force this node.
+// Two new stores need no operator while they wait for the witness.
 std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situation) const {
   const bool are_both_new = situation.state.is_store_new && detector_.latest().state.is_store_new;
   if (!situation.refuses || situation.loss == Loss::kNone ||
@@ -104,26 +103,28 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
   const std::string& self = replica_.options().node_id;
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   const std::string peer = index ? replica_.peers()[*index].node_id() : "the other node";
-  const Contact* const contact = detector_.peer();
-  const bool is_survivor = contact == nullptr
-                               ? !situation.state.is_store_new || situation.state.loss != Loss::kNone
-                               : IsNodeToForce(replica_.me(), situation.state, contact->latest);
+  const bool is_survivor =
+      !index ||
+      (detector_.latest().boot_id == 0 ? !situation.state.is_store_new
+                                       : IsNodeToForce(replica_.me(), situation.state, detector_.latest()));
   const std::string& survivor = is_survivor ? self : peer;
   const std::string& lost = is_survivor ? peer : self;
   std::string description;
   if (situation.loss == Loss::kUnknown) {
-    description = absl::StrCat(lost, " has a new store, and only the witness can tell whether ", survivor,
-                               " has all writes of the old one, but ", survivor, " gets no answer from it");
+    description = absl::StrCat(lost, " has a new store, and the witness has not confirmed that ", survivor,
+                               " has all writes of the old one");
   } else if (are_both_new) {
     description = "both nodes have lost their stores, and the new ones lack acknowledged writes";
   } else if (situation.loss == Loss::kWritesOfPeer) {
-    description = absl::StrCat(lost, " has lost its store, and with it the writes that it has acknowledged ",
+    description = absl::StrCat(lost, " has lost its store, and with it any writes that it has acknowledged ",
                                "without ", survivor, ", so ids can repeat");
   } else {
     description = absl::StrCat(lost, " has lost its store while ", survivor, " was copying from it, so ",
                                survivor, " has a mix of old and new data, and parts of transactions");
   }
-  return LossStatus{std::move(description), contact == nullptr ? self : survivor};
+  if (!is_survivor && detector_.peer() == nullptr)
+    absl::StrAppend(&description, "; start ", survivor, ", which has the data that is left");
+  return LossStatus{std::move(description), survivor};
 }
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
@@ -131,10 +132,10 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (replica_.IsUndoing())
     return "may not serve Redis clients until it has undone its unacknowledged writes";
   if (status_.loss) {
-    return absl::StrCat("may not serve Redis clients: ", status_.loss->description, "; bring ",
-                        situation.loss == Loss::kUnknown ? "the witness" : "that store",
-                        " back, or accept the loss with 'lamppost hand-over --force ",
-                        status_.loss->node_to_force, "'");
+    return absl::StrCat(
+        "may not serve Redis clients: ", status_.loss->description, "; bring ",
+        situation.loss == Loss::kUnknown ? "the witness back with its disk" : "that store back",
+        ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force, "'");
   }
   if (situation.witness == nullptr) return WhyClientsWait();
   std::string why = situation.witness->WhyNoClaim();
@@ -166,7 +167,7 @@ std::string FailoverReport::WhyClientsWait() const {
       options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
   return absl::StrCat("Redis clients wait ", limit, "for ", peer, ", which ",
                       lacks_mode ? "has no Redis port or another --redis-mode" : "may have newer writes",
-                      "; see --redis-wait");
+                      "; see --redis-wait, and 'lamppost hand-over --force' if it is gone for good");
 }
 
 void FailoverReport::WriteTo(Output* output) {

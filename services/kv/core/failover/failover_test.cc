@@ -418,6 +418,24 @@ TEST_F(LostStoreTest, NewStoreWaitsForTheLossOfItsPeerAndNamesThatNode) {
   Open();
   MsUntilPrimary();
   EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse) << "A may have a copy of B's data";
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "start B")) << a_->status().detail;
+
+  EmptyDiskOfB();
+  MsUntilPrimary([this] { return HeartbeatOfB(NewB()); });
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A") << "a second empty disk accepts nothing";
+}
+
+TEST_F(LostStoreTest, EmptiedNodeThatHasEndedItsWaitStopsForTheHalfFullSyncOfItsPeer) {
+  MsUntilPrimary();
+  ElectionState of_b = StateOf(Role::kWaiting, {}, a_->state().fence);
+  of_b.loss = Loss::kRestOfSync;
+  Hear(of_b);
+  MsUntilPrimary([&] { return HeartbeatOfB(of_b); });
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "B");
+
+  of_b.loss = Loss::kNone;
+  Hear(of_b);
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
 }
 
 // The write may have been acknowledged, and B may have started from a backup.

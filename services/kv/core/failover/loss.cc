@@ -34,23 +34,32 @@ bool WasDropped(const LossEvidence& evidence) {
          absl::c_none_of(epoch.in_sync, is_self);
 }
 
+// A witness gets its record once the pair is in sync. So none is missing for a new store, or for a single
+// node that has restarted to get a peer and a witness.
+bool MayHaveHadRecord(const ElectionState& state) {
+  return !state.is_store_new && (state.epoch.in_sync.size() > 1 || state.role == Role::kPrimary);
+}
+
 }  // namespace
 
 // The first row that applies decides:
 //
 // | the node                                          | lacks                                     |
-// | is not new, and has already found a loss          | the same                                  |
+// | has stored a loss that its peer does not report   | the same                                  |
 // | is not in sync, and has orphaned parts            | the rest of that Sync                     |
 // | has not read the record since the peer's start    | an unknown amount; but see below          |
 // | finds its id in the record, and is not new itself | nothing, even if its store has a new name |
 // | finds any other names in the record               | the writes of the peer's earlier store    |
 // | has no record, and knows that it was dropped      | the same                                  |
+// | has a witness that has lost the record            | an unknown amount                         |
 // | otherwise                                         | nothing                                   |
 //
 // Two new stores are usually a new pair, so they do not wait for a witness that fails to answer.
 Loss FindLossBesideNewStore(const LossEvidence& evidence) {
   const ElectionState& state = evidence.state;
-  if (!state.is_store_new && evidence.record.loss != Loss::kNone) return evidence.record.loss;
+  const bool is_loss_of_peer =
+      state.loss == Loss::kNone && evidence.detector.latest().state.loss != Loss::kNone;
+  if (evidence.record.loss != Loss::kNone && !is_loss_of_peer) return evidence.record.loss;
   if (!state.is_in_sync && HasOrphanedParts(evidence)) return Loss::kRestOfSync;
   if (const Witness* const witness = evidence.witness) {
     const std::optional<std::vector<std::string>> named = witness->NamedSinceStartOfPeer();
@@ -60,7 +69,8 @@ Loss FindLossBesideNewStore(const LossEvidence& evidence) {
       return is_named && !state.is_store_new ? Loss::kNone : Loss::kWritesOfPeer;
     }
   }
-  return WasDropped(evidence) ? Loss::kWritesOfPeer : Loss::kNone;
+  if (WasDropped(evidence)) return Loss::kWritesOfPeer;
+  return evidence.witness != nullptr && MayHaveHadRecord(state) ? Loss::kUnknown : Loss::kNone;
 }
 
 // The node that has found the loss has the data that is left. A new store can only have a copy of it.

@@ -476,6 +476,18 @@ TEST_F(NewPeerTest, PrimaryWithoutAClaimTrustsNoReadFromBeforeTheStartOfItsPeer)
   EXPECT_EQ(a_->state().role, Role::kWaiting);
 }
 
+TEST_F(NewPeerTest, PairWaitsIfTheWitnessHasLostItsDiskToo) {
+  Pass(300, PrimaryB());
+  RestartB();
+  Pass(4000, NewB());
+  ShowTwice("", NewB());
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+
+  ShowTwice(Both(), NewB());
+  EXPECT_FALSE(a_->status().loss) << "the disk of the witness has turned up";
+}
+
 TEST_F(NewPeerTest, StoreWithANewNameNeedsNoOperator) {
   Pass(300, PrimaryB());
   RestartB();

@@ -147,7 +147,8 @@ TEST_F(EvictorTest, KeepsExpiredValuesForAnAbsentMemberUntilTheyCrowdTheWalk) {
   PutExpired(2 * TombstoneCollector::kCrowdingTombstonesMin);
   const Replica& a = cluster_.replica(kA);
   Fill('k', 10);
-  EXPECT_EQ(LiveBytesAfter(2 * a.options().absence_ms), 10 * kKeyBytes);
+  for (uint64_t ms = 0; ms < 2 * a.options().absence_ms; ms += 1000)
+    EXPECT_EQ(LiveBytesAfter(1000), 10 * kKeyBytes);
   EXPECT_FALSE(a.peers()[0].is_given_up());
   Fill('m', 1);
   EXPECT_EQ(LiveBytesAfter(1), 10 * kKeyBytes);
