@@ -653,8 +653,8 @@ absl::StatusOr<Survivor> FindSurvivor(Context* context, const std::string& node_
 // The survivor cannot tell a cut from a lost peer, but this command may reach both sides of the cut. After a
 // loss, the peer may run, as long as it waits, too.
 absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& survivor) {
-  if (survivor.redis().mode() != kv::v1::REDIS_MODE_PRIMARY)
-    return absl::OkStatus();  // It rejects the force.
+  // A node without a primary rejects the force itself.
+  if (survivor.redis().mode() != kv::v1::REDIS_MODE_PRIMARY) return absl::OkStatus();
   for (const kv::v1::PeerStatus& peer : survivor.peers()) {
     const absl::StatusOr<Address> address = ParseAddress(peer.address());
     if (!address.ok()) continue;

@@ -35,9 +35,10 @@ bool WasDropped(const LossEvidence& evidence) {
 }
 
 // A witness gets its record once the pair is in sync. So none is missing for a new store, or for a single
-// node that has restarted to get a peer and a witness.
+// node that has restarted to get a peer and a witness. The first epoch of a primary has its fence as number.
 bool MayHaveHadRecord(const ElectionState& state) {
-  return !state.is_store_new && (state.epoch.in_sync.size() > 1 || state.role == Role::kPrimary);
+  const bool has_had_replica = state.role == Role::kPrimary && state.epoch.number > state.fence;
+  return !state.is_store_new && (state.epoch.in_sync.size() > 1 || has_had_replica);
 }
 
 }  // namespace

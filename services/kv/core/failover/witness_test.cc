@@ -488,6 +488,29 @@ TEST_F(NewPeerTest, PairWaitsIfTheWitnessHasLostItsDiskToo) {
   EXPECT_FALSE(a_->status().loss) << "the disk of the witness has turned up";
 }
 
+TEST_F(NewPeerTest, PrimaryThatHasLostItsReplicaTakesNoNewOneWithoutARecord) {
+  ElectA();
+  Pass(2500, std::nullopt);
+  RestartB();
+  const ElectionState follower = NewB(Role::kReplica, cluster_.replica(0).me());
+  Pass(500, follower);
+  ShowTwice("", follower);
+  Pass(2500, follower);
+  EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
+}
+
+TEST_F(NewPeerTest, SingleNodeGetsAPeerAndAWitnessAtOnce) {
+  Restart("");
+  Pass(3500, std::nullopt);
+  ASSERT_TRUE(Replies());
+  Restart();
+  Pass(300, NewB());
+  ShowTwice("", NewB());
+  Pass(300, NewB(Role::kVoter, cluster_.replica(0).me()));
+  Pass(1000, NewB(Role::kReplica, cluster_.replica(0).me()));
+  EXPECT_EQ(a_->status().in_sync, (std::vector<std::string>{"A", "B"}));
+}
+
 TEST_F(NewPeerTest, StoreWithANewNameNeedsNoOperator) {
   Pass(300, PrimaryB());
   RestartB();
