@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv::failover_sim {
 namespace {
@@ -15,10 +17,16 @@ constexpr uint64_t kSlowMs = 5000;
 // Longer than the wait of a node without a primary, and the longest delay before a readmission.
 constexpr uint64_t kSettleMs = 100'000;
 
+// A node at its limit rejects a Put, but still commits a Delete.
 void CauseCommit(Node* node) {
   if (!node->is_up()) return;
   node->Propose({.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}},
-                [](const auto&) {});
+                [node](const absl::StatusOr<WriteResult>& result) {
+                  if (ErrorReason(result.status()) != reasons::kMaxmemoryReached) return;
+                  node->Propose(
+                      {.operations = {{"first", action::Delete()}}, .request_id = {}, .session = {}},
+                      [](const auto&) {});
+                });
 }
 
 }  // namespace
