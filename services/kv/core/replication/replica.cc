@@ -599,7 +599,9 @@ void Replica::UndoKey(UndoLog::Step step) {
                        });
     MergeSiblings(first_key_change);
   }
-  if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
+  // Also without an entry, this read lets the restored value count towards the bytes of the group.
+  const Version* const restored = *data_.table()->Find(key);
+  if (undone) ledger_.AddUndone(key, restored, *undone);
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
