@@ -17,15 +17,18 @@ constexpr uint64_t kSlowMs = 5000;
 // Longer than the wait of a node without a primary, and the longest delay before a readmission.
 constexpr uint64_t kSettleMs = 100'000;
 
-// A node at its limit rejects a Put, but still commits a Delete.
-void CauseCommit(Node* node) {
+// A node at its limit rejects a Put, but still commits a Delete. The reply arrives within the driver, which
+// takes no input there.
+void CauseCommit(Node* node, Run* run) {
   if (!node->is_up()) return;
+  const Action remove = node->On(Thread::kLinks, [node] {
+    node->Propose({.operations = {{"first", action::Delete()}}, .request_id = {}, .session = {}},
+                  [](const auto&) {});
+  });
   node->Propose({.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}},
-                [node](const absl::StatusOr<WriteResult>& result) {
-                  if (ErrorReason(result.status()) != reasons::kMaxmemoryReached) return;
-                  node->Propose(
-                      {.operations = {{"first", action::Delete()}}, .request_id = {}, .session = {}},
-                      [](const auto&) {});
+                [run, remove](const absl::StatusOr<WriteResult>& result) {
+                  if (ErrorReason(result.status()) == reasons::kMaxmemoryReached)
+                    run->scheduler.After(1, remove);
                 });
 }
 
@@ -35,7 +38,7 @@ bool Faults::Play() {
   for (const auto& node : cluster_->nodes) RestartLater(node.get(), run_->random.Below(300));
   if (!AwaitSettled()) return false;
   // A node that has never received a write counts as filling during its first catch-up.
-  CauseCommit(cluster_->nodes.front().get());
+  CauseCommit(cluster_->nodes.front().get(), run_);
   Wait(600);
   const bool is_chaos = run_->setup.weather == Weather::kChaos;
   if (is_chaos && run_->setup.has_witness) cluster_->witness.DelayAtRandom(run_->random.Pick({0, 0, 5, 30}));
@@ -383,7 +386,7 @@ uint64_t Faults::RunLongCommit(Node* victim) {
   const uint64_t duration_ms = DrawLongStepMs();
   ExpectNoChange();
   victim->ProlongNextCommit(duration_ms, Commit::kMakesProgress);
-  CauseCommit(victim);
+  CauseCommit(victim, run_);
   return duration_ms + 200;
 }
 
@@ -393,7 +396,7 @@ uint64_t Faults::StallCommit(Node* victim) {
   ExpectSteadiness(victim);
   ExpectService(victim, run_->setup.FailOverMs());
   victim->ProlongNextCommit(duration_ms, Commit::kIsStuck);
-  CauseCommit(victim);
+  CauseCommit(victim, run_);
   return duration_ms + 200;
 }
 
@@ -406,7 +409,7 @@ uint64_t Faults::RestartDuringLongStep(Node* victim) {
     busy->ProlongNextCommand(duration_ms, /*is_script=*/false);
   } else {
     busy->ProlongNextCommit(duration_ms, Commit::kMakesProgress);
-    CauseCommit(busy);
+    CauseCommit(busy, run_);
   }
   const bool loses_power = run_->setup.durability == Durability::kSync && run_->random.Percent(50);
   run_->scheduler.AfterMs(kill_ms, [=] { loses_power ? victim->LosePower() : victim->Kill(); });
@@ -444,7 +447,7 @@ uint64_t Faults::StallDisk(Node* victim) {
   ExpectSteadiness(victim);
   if (run_->setup.durability == Durability::kSync) ExpectService(victim, run_->setup.FailOverMs());
   victim->StallDisk(duration_ms);
-  CauseCommit(victim);
+  CauseCommit(victim, run_);
   return duration_ms;
 }
 

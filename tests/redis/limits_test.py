@@ -233,7 +233,9 @@ class StrangerTest(LimitTest):
         self.assertEqual([client.call("PING") for client in pool], ["PONG"] * 20)
         self.assert_served(https)
         self.assert_error(redis_stranger.read(), "ERR closing the connection: max number of clients reached: .* 2730")
-        self.assertRegex(str(http_answer(http_stranger)), "429.*too many connections: .* 1024")
+        # This port gets an eighth of the descriptors, and a connection with TLS needs three.
+        connections_max = min(1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 8 // 3)
+        self.assertRegex(str(http_answer(http_stranger)), f"429.*too many connections: .* {connections_max};")
         self.assertIn("too many connections", self.node.log())
         self.log_in()
 

@@ -64,6 +64,12 @@ class WitnessTest(FailoverTest):
         time.sleep(QUIET_S)
         self.assert_error(node.call("GET", "refused"), "LOADING ")
 
+    def failure_of(self, node, *words):
+        result = subprocess.run([PROGRAMS.cli, "--node", node.address, *words], input="", capture_output=True,
+                                text=True, check=False)
+        self.assertNotEqual(result.returncode, 0)
+        return result.stderr
+
     def wait_for_problem(self, node, text):
         wait_for(f"{node.id} to report: {text}", lambda: text in node.witness_status().get("problem", ""))
 
@@ -400,12 +406,6 @@ class OperatorTest(WitnessTest):
             server.kill()
         b.start()
         self.wait_until_refused(b, "does not answer")
-
-    def failure_of(self, node, *words):
-        result = subprocess.run([PROGRAMS.cli, "--node", node.address, *words], input="", capture_output=True,
-                                text=True, check=False)
-        self.assertNotEqual(result.returncode, 0)
-        return result.stderr
 
 
 class SetUpTest(WitnessTest):
