@@ -32,18 +32,20 @@ class LargeUndoTest(ServerTest):
         self.connect(former).send(encode("EVAL", PUSH, 1, "hits", ELEMENTS))
         wait_for("the push", lambda: "entries" in former.post(API + "KvService/Scan", prefix="hits"))
         push_ticks = processor_ticks(former) - before
-        former.kill()
+        former.freeze()
         wait_until_in_sync(other)
 
-        former.start()
-        wait_for("the node to open its store", lambda: former.log().count("message=serving") == 2)
         before = processor_ticks(former)
+        former.thaw()
+        former.cli("fault", "clear")
+        wait_for("the undo to begin", lambda: "undoes" in former.log())
         replies = []
         wait_for("the former primary to serve",
                  lambda: replies.append(former.call("INCR", "id")) or not is_refusal(replies[-1]))
         wait_until_in_sync(*nodes)
-        self.assertLessEqual(processor_ticks(former) - before, 2 * push_ticks)
-        self.assertIn("undoes", former.log())
+        undo_ticks = processor_ticks(former) - before
+        print(f"the undo takes {undo_ticks / push_ticks:.2f} times the processor time of the push")
+        self.assertLessEqual(undo_ticks, 2 * push_ticks)
         self.assertEqual([replies[-1], other.call("INCR", "id"), other.call("EXISTS", "hits")], [1, 2, 0])
 
     def test_the_undo_of_flushall_stays_within_the_memory_and_survives_a_kill(self):
