@@ -85,7 +85,7 @@ sim::MutationTable FailoverMutations() {
       {"reply-before-fsync", {"durable"}},
       {"late-echo-counts", {"serves"}},
       {"busy-peer-is-absent", {"linearizable"}},
-      {"deaf-node-gives-up", {"linearizable"}},
+      {"deaf-node-gives-up", {"steady"}},
       {"dropped-replica-claims", {"linearizable", "steady"}},
       {"final-eviction", {"linearizable"}},
       {"expired-keys-count", {"serves"}},
