@@ -15,7 +15,7 @@ x-server: &server
 x-node-settings: &node-settings
   LAMPPOST_KV_PEERS: https://a:8000,https://b:8000
   LAMPPOST_KV_REDIS_PORT: 6379
-  LAMPPOST_KV_REDIS_WITNESS: https://witness:8000
+  LAMPPOST_KV_WITNESS: https://witness:8000
   LAMPPOST_KV_SECRET_FILE: /secrets/secret
   LAMPPOST_REDIS_PASSWORD_FILE: /secrets/password
 

@@ -250,7 +250,7 @@ Mappings:
             echo "app read,write sha256:$REDIS_SHA256" >/etc/lamppost/access
             settings+=(REDIS_PORT=6379)
           fi
-          [ -z "${WITNESS_URL:-}" ] || settings+=("REDIS_WITNESS=$WITNESS_URL")
+          [ -z "${WITNESS_URL:-}" ] || settings+=("WITNESS=$WITNESS_URL")
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
           # With a Redis port, this waits up to 30 seconds for the other node; with a witness, without a limit.
           systemctl enable --now "lamppost-kv@$NODE_ID"

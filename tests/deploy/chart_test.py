@@ -138,7 +138,7 @@ class ManifestTest(NamespaceTest):
         self.assertIn({"name": "LAMPPOST_KV_VALUE_BYTES_MAX", "value": "2000000"}, variables)
         for container in pods[0]["spec"]["initContainers"] + pods[0]["spec"]["containers"]:
             self.assertIn({"name": "LAMPPOST_KV_REDIS_MODE", "value": "independent"}, container["env"])
-            self.assertIn({"name": "LAMPPOST_KV_REDIS_TIMEOUT", "value": "5s"}, container["env"])
+            self.assertIn({"name": "LAMPPOST_KV_FAILOVER_TIMEOUT", "value": "5s"}, container["env"])
         self.sh(f"kubectl get podmonitor {release}")
 
         template = owners[0]["spec"]["template"]
@@ -189,7 +189,7 @@ class ManifestTest(NamespaceTest):
 
         def assert_names(template, url):
             for container in template["spec"]["initContainers"] + template["spec"]["containers"]:
-                self.assertIn({"name": "LAMPPOST_KV_REDIS_WITNESS", "value": url}, container["env"])
+                self.assertIn({"name": "LAMPPOST_KV_WITNESS", "value": url}, container["env"])
 
         node, witness = install("witness.enabled=true,tlsSecret=tls")
         assert_names(node, "https://lamppost-witness:8000")

@@ -91,7 +91,7 @@ class WitnessTest(unittest.TestCase):
     def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
         witness = self.enterContext(Node("W"))
         start(witness)
-        options = "--enable-faults", "--redis-witness", f"http://{witness.address}"
+        options = "--enable-faults", "--witness", f"http://{witness.address}"
         a, b = self.enterContext(cluster("AB", *options, kind=RedisNode))
         make_primary(a, [a, b])
         console = self.enterContext(subprocess.Popen(

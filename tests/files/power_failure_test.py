@@ -51,7 +51,7 @@ class PowerFailureTest(ServerTest):
 class RedisTest(PowerFailureTest):
     def check(self, node, peer, primary):
         make_primary(primary, [node, peer])
-        node.options += ["--redis-wait", "2s"]
+        node.options += ["--failover-wait", "2s"]
         acknowledged = []
 
         def order(client):

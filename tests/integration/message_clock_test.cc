@@ -73,7 +73,7 @@ class MessageClockTest : public ::testing::Test {
     ASSERT_OK(functions_.Start());
     ASSERT_OK(witness_.Start());
     for (Node* node : {&a_, &b_}) {
-      *node->flags() = {kEnableFaults, "--redis-port", absl::StrCat(ReservePort().value()), "--redis-witness",
+      *node->flags() = {kEnableFaults, "--redis-port", absl::StrCat(ReservePort().value()), "--witness",
                         to_witness_.address()};
       ASSERT_OK(node->Launch());
     }

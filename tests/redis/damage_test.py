@@ -166,7 +166,7 @@ class DamageTest(ServerTest):
 
 class WithoutWitnessTest(DamageTest):
     def test_bad_blocks_cost_only_their_own_values_and_elements(self):
-        a, b = self.start_cluster("--redis-wait", "forever")
+        a, b = self.start_cluster("--failover-wait", "forever")
         b.stop()
         self.fill(a, "new")
         self.connect(a).pipeline(*(("HSET", "zone", name, value_of(name)) for name in names("field")))
@@ -185,7 +185,7 @@ class WithoutWitnessTest(DamageTest):
         self.assertEqual(len(a.call("HKEYS", "zone")), a.call("HLEN", "zone"))
 
     def test_a_peer_that_serves_after_its_wait_costs_no_write(self):
-        a, b = self.start_cluster("--redis-wait", "4s")
+        a, b = self.start_cluster("--failover-wait", "4s")
         b.stop()
         self.write_later(a)
         a.kill()
@@ -201,7 +201,7 @@ class WithoutWitnessTest(DamageTest):
                          [b"11", [b"b", b"c"], None])
 
     def test_writes_count_although_the_damage_has_destroyed_the_state_that_records_them(self):
-        a, b = self.start_cluster("--redis-wait", "4s")
+        a, b = self.start_cluster("--failover-wait", "4s")
         b.stop()
         stop_with_table(a)
         start(a)
@@ -217,7 +217,7 @@ class WithoutWitnessTest(DamageTest):
         self.assertLessEqual(set(names("new")[:200 - VALUES_IN_A_BLOCK]), rescued)
 
     def test_a_bad_block_in_the_log_of_keys_costs_nothing_although_the_store_does_not_open(self):
-        a, b = self.start_cluster("--redis-wait", "forever")
+        a, b = self.start_cluster("--failover-wait", "forever")
         b.stop()
         self.fill(a, "new")
         key = value_of("key").hex()[:40]
@@ -234,7 +234,7 @@ class WithoutWitnessTest(DamageTest):
         self.assert_lost(a, "new", blocks=0)
 
     def test_a_bad_block_in_an_index_costs_nothing_and_does_not_end_the_node(self):
-        a, b = self.start_cluster("--redis-wait", "forever")
+        a, b = self.start_cluster("--failover-wait", "forever")
         b.stop()
         a.call("HSET", "zone", *(word for name in names("field") for word in (name, value_of(name)[500:520])))
         a.call("SADD", "fill", *names("member"))  # Its index keeps the bad block apart from the last elements.
@@ -310,7 +310,7 @@ class WithoutWitnessTest(DamageTest):
             b.start()
 
     def test_a_replica_keeps_the_writes_that_the_backup_of_its_primary_lacks(self):
-        a, b = self.start_cluster("--redis-wait", "forever")
+        a, b = self.start_cluster("--failover-wait", "forever")
         a.stop()
         shutil.copytree(a.data, a.folder / "backup")
         start(a)

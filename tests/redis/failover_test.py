@@ -132,7 +132,7 @@ class KillTest(FailoverTest):
         self.assertCountEqual([each["key"] for each in b.json("conflicts")["conflicts"]], ["cart", "hits", "lock"])
 
     def let_b_die_with_a_later_write(self, wait):
-        a, b = self.start_hosts("--redis-wait", wait)
+        a, b = self.start_hosts("--failover-wait", wait)
         a.call("SET", "k", "old")
         a.kill()
         wait_for("B to serve", lambda: b.call("SET", "k", "new") == "OK")
@@ -162,7 +162,7 @@ class KillTest(FailoverTest):
         self.assertEqual(a.call("MGET", "k", "alone"), [b"new", b"1"])
 
     def test_both_nodes_lose_power_under_load_and_start_in_either_order(self):
-        nodes = self.start_hosts("--redis-wait", "forever")
+        nodes = self.start_hosts("--failover-wait", "forever")
         with Counters(nodes * 2) as counters:
             for primary_starts_first in True, False:
                 primary = wait_until_in_sync(*nodes)
@@ -329,11 +329,11 @@ class HangTest(FailoverTest):
         self.assertIsNone(client.read())
 
     def test_a_replica_that_wakes_alone_waits_for_the_node_with_later_writes(self):
-        a, b = self.start_hosts("--redis-wait", "forever")
+        a, b = self.start_hosts("--failover-wait", "forever")
         self.assert_woken_node_waits(b, a)
 
     def test_a_primary_that_wakes_alone_waits_for_the_node_with_later_writes(self):
-        a, b = self.start_hosts("--redis-wait", "forever")
+        a, b = self.start_hosts("--failover-wait", "forever")
         self.assert_woken_node_waits(a, b)
 
 
@@ -354,7 +354,7 @@ class TimeoutTest(FailoverTest):
     def test_one_member_with_a_long_timeout_lets_both_wait_out_a_cut(self):
         a, b = nodes = self.start_hosts()
         b.stop()
-        b.options += ["--redis-timeout", "30s"]
+        b.options += ["--failover-timeout", "30s"]
         b.start().wait_until_ready()
         for primary in nodes:
             make_primary(primary, nodes)
@@ -367,7 +367,7 @@ class TimeoutTest(FailoverTest):
             self.assertCountEqual([client.read() for client in clients], [1, 2])
 
     def test_a_hang_within_the_timeout_closes_no_connection(self):
-        a, b = self.start_hosts("--redis-timeout", "30s")
+        a, b = self.start_hosts("--failover-timeout", "30s")
         clients = [self.open(a), self.open(b)]
         self.freeze(a)
         for client in clients:
@@ -393,7 +393,7 @@ class StopTest(FailoverTest):
             self.assertIn("hands over: it is stopping", node.log())
 
     def test_a_rolling_restart_changes_the_mode_to_primary(self):
-        a, b = nodes = self.start_hosts(*INDEPENDENT, "--redis-wait", f"{QUIET_S}s")
+        a, b = nodes = self.start_hosts(*INDEPENDENT, "--failover-wait", f"{QUIET_S}s")
 
         def change_mode(node):
             node.stop()

@@ -78,7 +78,7 @@ class FsyncTest(ServerTest):
         """A is the primary. The timeout is long, so that a held fsync causes no fail-over."""
         disks = Disk(self.folder()), Disk(self.folder())
         self.a, self.b, _ = self.enterContext(two_hosts(
-            "--redis-timeout", "30s", *options,
+            "--failover-timeout", "30s", *options,
             environment_of_a=disks[0].environment, environment_of_b=disks[1].environment))
         self.disks = dict(zip([self.a, self.b], disks))
 

@@ -52,7 +52,7 @@ class StatusTest(ServerTest):
         primary, replica = primary_first(*self.start_pair())
         replica.stop()
         primary.stop()
-        replica.options += ["--redis-wait", "forever"]
+        replica.options += ["--failover-wait", "forever"]
         replica.start()
         wait_for("the state joining", lambda: replica.post(API + "KvService/Status")["state"] == "NODE_STATE_JOINING")
         self.assertFalse(Node.is_ready(replica))
@@ -65,7 +65,7 @@ class StatusTest(ServerTest):
 
     def start_mixed_pair(self, b):
         """Starts A in the mode primary, and B."""
-        nodes = [self.enterContext(node) for node in (RedisNode("A", "--redis-wait", "2s"), b)]
+        nodes = [self.enterContext(node) for node in (RedisNode("A", "--failover-wait", "2s"), b)]
         for node in nodes:
             node.options += ["--peers", ",".join(peer.address for peer in nodes)]
         start(*nodes)

@@ -23,7 +23,7 @@ from tests.support.wall_clock import WallClock
 DAY_S = 86400
 NOT_AFTER = "lamppost_tls_certificate_not_after_seconds"
 # A busy machine must cause no fail-over.
-PATIENT = ("--redis-timeout", "20s")
+PATIENT = ("--failover-timeout", "20s")
 
 
 def new_secret():
@@ -73,7 +73,7 @@ class SecretPairTest(ServerTest):
         self.token = PROGRAMS.run("secret", "user", access, "app", "read,write").strip()
         options = ["--listen", "127.0.0.1", "--secret-file", "secret"]
         self.witness = self.enterContext(Node("W", *options, environment=environment))
-        options += ["--access-file", access, "--redis-witness", f"https://{self.witness.address}", *self.patience]
+        options += ["--access-file", access, "--witness", f"https://{self.witness.address}", *self.patience]
         self.nodes = [self.enterContext(RedisNode(node_id, *options, environment=environment)) for node_id in "AB"]
         self.servers = [self.witness, *self.nodes]
         for node in self.nodes:

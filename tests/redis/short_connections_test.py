@@ -155,7 +155,7 @@ class TlsTest(Cases, TlsPairTest):
 
 class IdleTest(TlsPairTest):
     def test_a_dead_tunnel_costs_no_client_its_connection(self):
-        _, replica, cable = self.enterContext(two_hosts("--redis-timeout", "10s"))
+        _, replica, cable = self.enterContext(two_hosts("--failover-timeout", "10s"))
         leave_idle_tunnels(self, replica, 5)
         cable.opened_by_b.reset()
         client = self.connect(replica)

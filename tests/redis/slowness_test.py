@@ -143,7 +143,7 @@ class ShortTest(SilenceTest):
         self.assertEqual(a.own_value("acknowledged"), "2")
 
     def test_a_single_node_with_a_stuck_disk_is_unhealthy(self):
-        node, disk = self.start_with_disk("--redis-timeout", "1s")
+        node, disk = self.start_with_disk("--failover-timeout", "1s")
         with disk.held():
             self.connect(node).send(encode("SET", "key", 1))
             self.wait_until_unhealthy(node)
@@ -151,7 +151,7 @@ class ShortTest(SilenceTest):
         self.assertEqual(node.call("SET", "key", 2), "OK")
 
     def test_a_node_without_a_primary_is_unhealthy(self):
-        a, b, _ = self.enterContext(two_hosts("--redis-timeout", "1s", "--redis-wait", "forever"))
+        a, b, _ = self.enterContext(two_hosts("--failover-timeout", "1s", "--failover-wait", "forever"))
         self.wait_until_healthy(b)
         b.freeze()
         self.addCleanup(b.thaw)
@@ -164,9 +164,9 @@ class ShortTest(SilenceTest):
         self.wait_until_healthy(b)
 
     def test_a_primary_without_a_lease_is_unhealthy(self):
-        a, b = self.start_pair("--redis-timeout", "1s")
+        a, b = self.start_pair("--failover-timeout", "1s")
         b.stop()
-        b.options[b.options.index("--redis-timeout") + 1] = "30s"  # A waits so long before it drops B.
+        b.options[b.options.index("--failover-timeout") + 1] = "30s"  # A waits so long before it drops B.
         start(b)
         make_primary(a, [a, b])
         self.wait_until_healthy(a)

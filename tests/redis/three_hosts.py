@@ -105,7 +105,7 @@ class DataNode(OnHost, RedisNode):
         return Node.is_ready(self) if "--access-file" in self.options else super().is_ready()
 
     def command(self):
-        return [*super().command(), *(["--redis-witness", self.witness_url] if self.witness_url else [])]
+        return [*super().command(), *(["--witness", self.witness_url] if self.witness_url else [])]
 
     def witness_status(self):
         return self.redis_status().get("witness", {})

@@ -207,7 +207,7 @@ class HeldOutputTest(ClusterTest):
 
 class WaitingTest(ClusterTest):
     def test_connections_wait_for_a_primary_unless_their_clients_give_up(self):
-        primary, replica = self.start_cluster("AB", "--redis-wait", "forever")
+        primary, replica = self.start_cluster("AB", "--failover-wait", "forever")
         primary.kill()
         replica.kill()
         primary.start()

@@ -11,7 +11,7 @@ API = "lamppost.kv.v1."
 MEMORY_BYTES = 256 << 20
 KEYS, VALUE_BYTES = 3000, 100_000
 # The primary must delete all keys before it notices that it is cut off.
-PATIENT = "--redis-timeout", "30s"
+PATIENT = "--failover-timeout", "30s"
 PUSH = """local part = {}
 for i = 1, 5000 do part[i] = 'hit' end
 for _ = 1, ARGV[1] / 5000 do redis.call('LPUSH', KEYS[1], unpack(part)) end"""

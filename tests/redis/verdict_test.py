@@ -76,7 +76,7 @@ class WithoutWitnessTest(VerdictTest):
 
     def test_a_node_whose_peer_has_never_started(self):
         peer = f"127.0.0.1:{reserve_port()}"
-        node = self.launch(RedisNode("A", "--peers", peer, "--redis-wait", "forever"))
+        node = self.launch(RedisNode("A", "--peers", peer, "--failover-wait", "forever"))
         self.await_verdict(node, NOT_SERVED, f"{peer} is down or cut off; A waits for a primary")
 
     def test_full_disks(self):

@@ -151,7 +151,7 @@ class HistoryTest(WitnessTest):
         wait_for("A to serve alone", lambda: a.call("GET", "k") == b"acknowledged")
 
     def test_a_replica_that_wakes_waits_for_the_primary_that_has_served_alone(self):
-        a, b, _ = self.start_hosts("--redis-wait", "1s")
+        a, b, _ = self.start_hosts("--failover-wait", "1s")
         self.let_a_serve_alone_and_die(self.freeze)
         b.thaw()
         self.assert_stays_refused(b, "has let A serve alone")
@@ -238,7 +238,7 @@ class FurtherHistoryTest(WitnessTest):
         self.assert_nothing_lost(counters, wait_until_in_sync(a, b))
 
     def test_an_emptied_replica_waits_for_the_primary(self):
-        a, b, _ = self.start_hosts("--redis-wait", "1s")
+        a, b, _ = self.start_hosts("--failover-wait", "1s")
         a.call("SET", "k", "acknowledged")
         b.freeze()
         a.kill()
@@ -276,7 +276,7 @@ class FurtherHistoryTest(WitnessTest):
 
     def test_a_primary_that_may_have_lost_a_sent_transaction_waits_for_its_replica(self):
         disk = Disk(self.folder())
-        a, b, _ = self.start_hosts("--redis-timeout", "5s", environment_of_a=disk.environment)
+        a, b, _ = self.start_hosts("--failover-timeout", "5s", environment_of_a=disk.environment)
         a.call("MSET", "x", 100, "y", 100)
         client = self.open(a)
         with disk.held():
@@ -326,7 +326,7 @@ class OperatorTest(WitnessTest):
             return sum(value for name, value in w.metrics().items()
                        if name.startswith("lamppost_requests_total") and f'method="{method}"' in name)
 
-        a, b, w = self.start_hosts("--redis-timeout", "30s")
+        a, b, w = self.start_hosts("--failover-timeout", "30s")
         clients = [self.open(a), self.open(b)]
         began_s, gets, puts = time.monotonic(), calls("Get"), calls("Put")
         for client in clients * 250:
@@ -416,7 +416,7 @@ class SetUpTest(WitnessTest):
         restart(first)
         for node in first, second:
             if node.witness_url:
-                self.wait_for_problem(node, "give both nodes the same --redis-witness")
+                self.wait_for_problem(node, "give both nodes the same --witness")
                 self.assertNotIn("; protected", node.cli("status"))
                 self.assertEqual(node.metric(METRIC + "_protected"), 0)
         wait_until_in_sync(self.a, self.b)
@@ -443,18 +443,18 @@ class SetUpTest(WitnessTest):
         self.assertEqual((b.witness_status(), b.metric(METRIC)), ({}, 0))
 
     def test_wrong_options_prevent_the_start(self):
-        peer, witness = ["--peers", "127.0.0.1:1"], ["--redis-witness", "127.0.0.1:2"]
+        peer, witness = ["--peers", "127.0.0.1:1"], ["--witness", "127.0.0.1:2"]
         node = self.enterContext(RedisNode("A"))
         for options, error in [(witness, "needs exactly two members"),
-                               ([*peer, "--redis-witness", peer[1]], "is one of --peers"),
-                               ([*peer, "--redis-witness", node.address], "is this node"),
+                               ([*peer, "--witness", peer[1]], "is one of --peers"),
+                               ([*peer, "--witness", node.address], "is this node"),
                                ([*peer, *witness, *INDEPENDENT], "--redis-mode independent"),
-                               ([*peer, "--redis-witness", "https://127.0.0.1:2"], "TLS")]:
+                               ([*peer, "--witness", "https://127.0.0.1:2"], "TLS")]:
             with self.subTest(options):
                 result = subprocess.run(list(map(str, node.command() + options)), capture_output=True, text=True,
                                         timeout=TIMEOUT_S, check=False)
                 self.assertEqual(result.returncode, 2)
-                self.assertRegex(result.stderr, f"--redis-witness.*{error}")
+                self.assertRegex(result.stderr, f"--witness.*{error}")
 
     def test_an_unfit_witness_grants_no_claim(self):
         a, b, w = self.start_hosts()
@@ -540,7 +540,7 @@ class SetUpTest(WitnessTest):
         self.assert_after_recovery()
 
     def test_the_removal_of_the_peer_does_not_let_a_stale_node_serve(self):
-        _, b, _ = self.start_hosts("--redis-wait", "1s")
+        _, b, _ = self.start_hosts("--failover-wait", "1s")
         self.let_a_serve_alone_and_die(DataNode.kill)
         b.start()
         self.wait_until_refused(b, "has let A serve alone")

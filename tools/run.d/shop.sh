@@ -35,7 +35,7 @@ start_node() {
   if [ "$1" = W ]; then
     launch W "$KV" --id W --port "${PORT[W]}" --data-dir "$OUT/data/W"
   else
-    start "$1" --redis-port "${REDIS_PORT[$1]}" ${PORT[W]:+--redis-witness "$(url W)"}
+    start "$1" --redis-port "${REDIS_PORT[$1]}" ${PORT[W]:+--witness "$(url W)"}
   fi
 }
 

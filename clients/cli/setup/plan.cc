@@ -19,7 +19,7 @@ constexpr char kDataFolder[] = "/var/lib/lamppost";
 constexpr char kPortSetting[] = "LAMPPOST_KV_PORT";
 constexpr char kPeersSetting[] = "LAMPPOST_KV_PEERS";
 constexpr char kRedisPortSetting[] = "LAMPPOST_KV_REDIS_PORT";
-constexpr char kWitnessSetting[] = "LAMPPOST_KV_REDIS_WITNESS";
+constexpr char kWitnessSetting[] = "LAMPPOST_KV_WITNESS";
 // Marks the settings whose --peers are all nodes, in the order of their ids.
 constexpr char kSettingsMark[] = "# Written by 'lamppost setup'.";
 

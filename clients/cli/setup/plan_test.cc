@@ -144,7 +144,7 @@ TEST_F(SetupPlanTest, NodesShareTheSecretAndThePassword) {
   EXPECT_TRUE(Accepts("b", first.new_password));
   Settings settings = ParseSettings(hosts_["b"].files["/etc/lamppost/kv-B.env"]);
   EXPECT_EQ(settings["LAMPPOST_KV_PEERS"], "https://a:8000,https://b:8000");
-  EXPECT_EQ(settings["LAMPPOST_KV_REDIS_WITNESS"], "https://w:8000");
+  EXPECT_EQ(settings["LAMPPOST_KV_WITNESS"], "https://w:8000");
   EXPECT_THAT(CommandsOf(first),
               ElementsAre(HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer"),
                           HasSubstr("--on-active=30m systemctl start --no-block lamppost-backup")));
@@ -336,11 +336,11 @@ TEST_F(SetupPlanTest, AddsAWitnessWhileTheOtherNodeRunsAndKeepsOwnSettings) {
   EXPECT_THAT(RefusalAt("a"), HasSubstr("cannot reach typo"));
   request_.witness = "w";
   EXPECT_THAT(CommandsOf(Install("a")), Contains("systemctl restart lamppost-kv@A"));
-  EXPECT_EQ(text, before + "\nLAMPPOST_KV_REDIS_WITNESS=https://w:8000\n");
+  EXPECT_EQ(text, before + "\nLAMPPOST_KV_WITNESS=https://w:8000\n");
   EXPECT_EQ(ParseSettings(text)["LAMPPOST_KV_METRICS_PORT"], "9100");
   request_.witness = "w:8001";
   Install("a");
-  EXPECT_EQ(text, before + "\nLAMPPOST_KV_REDIS_WITNESS=https://w:8001\n");
+  EXPECT_EQ(text, before + "\nLAMPPOST_KV_WITNESS=https://w:8001\n");
   hosts_["a"].running.reset();
   EXPECT_THAT(RefusalAt("b"), HasSubstr("no other node answers"));
 }

@@ -51,7 +51,7 @@ has_state() {
 # own_state_is STATE [PORT]
 own_state_is() { [[ $(status_at "localhost:${2:-$LAMPPOST_KV_PORT}") == *"\"state\":\"NODE_STATE_$1\""* ]]; }
 
-if [ -z "${LAMPPOST_KV_REDIS_WITNESS:-}" ]; then
+if [ -z "${LAMPPOST_KV_WITNESS:-}" ]; then
   # Prints the name of a ready pod. The Service of the clients leads only to those.
   find_source() { id_in "$(status_at "$name:$LAMPPOST_KV_PORT")"; }
   source_states=SERVING
@@ -116,7 +116,7 @@ copy_from() {
   source=$(host_of "$1"):$LAMPPOST_KV_PORT
   echo "copying the data of $1"
   # An incomplete copy must never become a primary by waiting.
-  lamppost-kv --data-dir "$copy" --peers "$source" --redis-wait forever &
+  lamppost-kv --data-dir "$copy" --peers "$source" --failover-wait forever &
   node=$!
   until has_all_data; do
     if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" "$source_states"; then

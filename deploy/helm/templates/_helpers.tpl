@@ -245,11 +245,11 @@ lifecycle:
 # The init container needs these, too: a member without them would count as absent, and so could not get in sync.
 - {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
 - {name: LAMPPOST_KV_REDIS_MODE, value: {{ quote .Values.redis.mode }}}
-- {name: LAMPPOST_KV_REDIS_TIMEOUT, value: {{ quote .Values.redis.timeout }}}
+- {name: LAMPPOST_KV_FAILOVER_TIMEOUT, value: {{ quote .Values.redis.timeout }}}
 {{- with include "lamppost.witnessUrl" . }}
-- {name: LAMPPOST_KV_REDIS_WITNESS, value: {{ quote . }}}
+- {name: LAMPPOST_KV_WITNESS, value: {{ quote . }}}
 {{- else }}
-- {name: LAMPPOST_KV_REDIS_WAIT, value: {{ quote .Values.redis.wait }}}
+- {name: LAMPPOST_KV_FAILOVER_WAIT, value: {{ quote .Values.redis.wait }}}
 {{- end }}
 {{- if .Values.tlsSecret }}
 {{- include "lamppost.tlsEnv" "KV" }}

@@ -42,16 +42,17 @@ struct Flags {
   std::string backup_dir;
   std::string cluster = "lamppost";
   std::string durability = "sync";
+  bool pair = false;
   int redis_port = -1;                // -1: not given.
   std::string redis_mode;             // Empty: not given.
   std::string redis_socket;           // Empty: not given.
   int redis_threads = 0;              // 0: not given.
-  std::string redis_timeout;          // Empty: not given.
+  std::string failover_timeout;       // Empty: not given.
   std::string redis_command_timeout;  // Empty: not given.
   std::string redis_policy;           // Empty: not given.
   uint64_t redis_maxmemory = 0;       // 0: not given.
-  std::string redis_wait;             // Empty: not given.
-  std::string redis_witness;          // Empty: not given.
+  std::string failover_wait;          // Empty: not given.
+  std::string witness;                // Empty: not given.
   int sentinel_port = 0;              // 0: not given.
   std::string sentinel_name;          // Empty: not given.
   std::string sentinel_announce;      // Empty: not given.
@@ -66,6 +67,28 @@ struct Flags {
 };
 
 constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
+
+void DeclarePair(CLI::App* app, Flags* flags) {
+  app->option_defaults()->group("Pair");
+  app->add_flag(
+      "--pair", flags->pair,
+      "Run as one of at most two nodes, whose primary serves all clients; --witness and --redis-port "
+      "imply it");
+  app->add_option(
+         "--witness", flags->witness,
+         "Serve clients without the other node only with the consent of the lamppost-kv at URL, which "
+         "runs on a third host without --peers")
+      ->type_name("URL");
+  app->add_option("--failover-timeout", flags->failover_timeout,
+                  "Replace a primary or drop a replica that is silent for this long, from 1s to 30s; the "
+                  "longer value of the two nodes applies; if not given, 2s")
+      ->type_name("DURATION");
+  app->add_option(
+         "--failover-wait", flags->failover_wait,
+         "Wait this long for a peer that may have newer writes, and then serve clients without it; at "
+         "least --failover-timeout; if not given, 30s; no effect with --witness")
+      ->type_name("DURATION|forever");
+}
 
 void DeclareSentinel(CLI::App* app, Flags* flags) {
   app->add_option("--redis-sentinel-port", flags->sentinel_port,
@@ -109,9 +132,9 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
 
 void DeclareLimits(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Limits");
-  AddSizeOption(app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMax},
-                "Reject values that are larger than this, at most 32MiB; if not given, 1MiB, or 32MiB with "
-                "--redis-port");
+  AddSizeOption(
+      app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMax},
+      "Reject values that are larger than this, at most 32MiB; if not given, 1MiB, or 32MiB in a pair");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
   AddSizeOption(
@@ -153,8 +176,10 @@ void Declare(CLI::App* app, Flags* flags) {
          "--clock", flags->clock,
          "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
          "the wall clock, so that the later write wins, as applications expect; if not given, logical, or "
-         "hybrid with --redis-port")
+         "hybrid in a pair")
       ->check(CLI::IsMember({"logical", "hybrid"}));
+
+  DeclarePair(app, flags);
 
   app->option_defaults()->group("Network");
   DeclarePort(app, /*image_port=*/8000, &flags->server);
@@ -177,18 +202,6 @@ void Declare(CLI::App* app, Flags* flags) {
                   "Redis; independent: at the client's node, for more nodes or distant sites; if not given, "
                   "primary")
       ->check(CLI::IsMember({"primary", "independent"}));
-  app->add_option("--redis-timeout", flags->redis_timeout,
-                  "Replace a primary or drop a replica that is silent for this long, from 1s to 30s; the "
-                  "longer value of the two nodes applies; if not given, 2s")
-      ->type_name("DURATION");
-  app->add_option("--redis-wait", flags->redis_wait,
-                  "Wait this long for a peer that may have newer writes, and then serve Redis clients "
-                  "without it; at least --redis-timeout; if not given, 30s; no effect with --redis-witness")
-      ->type_name("DURATION|forever");
-  app->add_option("--redis-witness", flags->redis_witness,
-                  "Serve Redis clients without the other of two nodes only with the consent of the "
-                  "lamppost-kv at URL, which runs on a third host without --peers")
-      ->type_name("URL");
   app->add_option("--redis-command-timeout", flags->redis_command_timeout,
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
@@ -318,12 +331,12 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<uint64_t> ParseRedisTimeoutMs(const std::string& text) {
+absl::StatusOr<uint64_t> ParseFailoverTimeoutMs(const std::string& text) {
   const absl::Duration least = absl::Milliseconds(FailoverOptions::kTimeoutMinMs);
   const absl::Duration greatest = absl::Milliseconds(FailoverOptions::kTimeoutMaxMs);
   absl::Duration timeout;
   if (!absl::ParseDuration(text, &timeout) || timeout < least || timeout > greatest) {
-    return UsageError(absl::StrCat("--redis-timeout: '", text, "' is not a duration from ",
+    return UsageError(absl::StrCat("--failover-timeout: '", text, "' is not a duration from ",
                                    absl::FormatDuration(least), " to ", absl::FormatDuration(greatest)));
   }
   return static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout));
@@ -353,9 +366,6 @@ EvictionOptions EvictionOptionsOf(const Flags& flags, uint64_t memory_bytes_max)
 absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
     for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
-                                      {"--redis-timeout", flags.redis_timeout},
-                                      {"--redis-wait", flags.redis_wait},
-                                      {"--redis-witness", flags.redis_witness},
                                       {"--redis-command-timeout", flags.redis_command_timeout},
                                       {"--redis-maxmemory-policy", flags.redis_policy},
                                       {"--redis-socket", flags.redis_socket}}) {
@@ -376,25 +386,35 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   const absl::StatusOr<uint64_t> command_timeout_ms = ParseCommandTimeoutMs(flags.redis_command_timeout);
   if (!command_timeout_ms.ok()) return command_timeout_ms.status();
   settings->redis_command_timeout_ms = *command_timeout_ms;
+  return absl::OkStatus();
+}
+
+absl::Status TakePair(const Flags& flags, Settings* settings) {
+  if (!flags.pair && flags.witness.empty() && !settings->redis) {
+    if (flags.failover_timeout.empty() && flags.failover_wait.empty()) return absl::OkStatus();
+    return UsageError("--failover-timeout and --failover-wait require --pair");
+  }
   FailoverOptions options;
-  if (!flags.redis_timeout.empty()) {
-    const absl::StatusOr<uint64_t> timeout_ms = ParseRedisTimeoutMs(flags.redis_timeout);
+  if (!flags.failover_timeout.empty()) {
+    const absl::StatusOr<uint64_t> timeout_ms = ParseFailoverTimeoutMs(flags.failover_timeout);
     if (!timeout_ms.ok()) return timeout_ms.status();
     options.timeout_ms = *timeout_ms;
   }
-  if (flags.redis_wait == "forever") {
+  if (flags.failover_wait == "forever") {
     options.wait_ms = UINT64_MAX;
-  } else if (!flags.redis_wait.empty()) {
-    const absl::StatusOr<uint64_t> wait_ms = ParseMs("--redis-wait", flags.redis_wait, absl::Milliseconds(1));
+  } else if (!flags.failover_wait.empty()) {
+    const absl::StatusOr<uint64_t> wait_ms =
+        ParseMs("--failover-wait", flags.failover_wait, absl::Milliseconds(1));
     if (!wait_ms.ok()) return wait_ms.status();
     options.wait_ms = *wait_ms;
   }
   if (flags.redis_mode == "independent") return absl::OkStatus();
-  if (flags.redis_witness.empty() && options.wait_ms < options.timeout_ms) {
-    return UsageError(absl::StrCat(
-        "--redis-wait is shorter than --redis-timeout, so a restarted node could serve beside the primary; "
-        "raise --redis-wait to at least ",
-        absl::FormatDuration(absl::Milliseconds(options.timeout_ms))));
+  if (flags.witness.empty() && options.wait_ms < options.timeout_ms) {
+    return UsageError(
+        absl::StrCat("--failover-wait is shorter than --failover-timeout, so a restarted node could serve "
+                     "beside the primary; "
+                     "raise --failover-wait to at least ",
+                     absl::FormatDuration(absl::Milliseconds(options.timeout_ms))));
   }
   settings->failover = options;
   return absl::OkStatus();
@@ -406,7 +426,7 @@ absl::Status TakeSentinel(const Flags& flags, Settings* settings) {
     if (flags.sentinel_name.empty() && flags.sentinel_announce.empty()) return absl::OkStatus();
     return UsageError("--redis-sentinel-name and --redis-sentinel-announce require --redis-sentinel-port");
   }
-  if (!settings->failover)
+  if (!settings->redis || !settings->failover)
     return UsageError("--redis-sentinel-port requires --redis-port and --redis-mode primary");
   if (port == flags.redis_port || port == flags.server.port || port == flags.server.metrics_port)
     return UsageError(absl::StrCat("--redis-sentinel-port: another option already uses port ", port));
@@ -435,7 +455,7 @@ absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) 
   };
   const bool is_self = std::ranges::any_of(settings.listen, is_witness);
   if (!is_self && std::ranges::none_of(settings.peers, is_witness)) return absl::OkStatus();
-  return UsageError(absl::StrCat("--redis-witness: ", witness.HostPort(),
+  return UsageError(absl::StrCat("--witness: ", witness.HostPort(),
                                  is_self ? " is this node" : " is one of --peers",
                                  ", but a witness is no member: use a third lamppost-kv without --peers"));
 }
@@ -448,21 +468,21 @@ absl::Status CheckPeersOfNewNode(const Settings& settings) {
       [](const auto& entry) { return entry.path().filename() != security::kIssuedFolder; });
   if (has_store) return absl::OkStatus();
   if (settings.witness && settings.peers.empty())
-    return UsageError("--redis-witness needs exactly two members: name the other node with --peers");
+    return UsageError("--witness needs exactly two members: name the other node with --peers");
   return CheckPeersFitRedisMode(settings.peers, settings);
 }
 
 absl::Status TakeWitness(const Flags& flags, Settings* settings) {
-  if (flags.redis_witness.empty()) return absl::OkStatus();
+  if (flags.witness.empty()) return absl::OkStatus();
   if (!settings->failover) {
     return UsageError(
-        "--redis-witness decides which node is the primary, but --redis-mode independent has none: remove "
+        "--witness decides which node is the primary, but --redis-mode independent has none: remove "
         "one of the two options");
   }
-  absl::StatusOr<Address> witness = ParseAddress(flags.redis_witness);
-  if (!witness.ok()) return UsageError(absl::StrCat("--redis-witness: ", witness.status().message()));
+  absl::StatusOr<Address> witness = ParseAddress(flags.witness);
+  if (!witness.ok()) return UsageError(absl::StrCat("--witness: ", witness.status().message()));
   absl::AsciiStrToLower(&witness->host);  // The nodes compare their URLs.
-  absl::Status status = CheckSchemes("--redis-witness", {*witness}, *settings);
+  absl::Status status = CheckSchemes("--witness", {*witness}, *settings);
   status.Update(CheckIsThirdNode(*witness, *settings));
   settings->witness = *std::move(witness);
   return status;
@@ -501,6 +521,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   if (absl::Status mode = TakeRedisMode(flags, &settings); !mode.ok()) return mode;
+  if (absl::Status pair = TakePair(flags, &settings); !pair.ok()) return pair;
   if (absl::Status sentinel = TakeSentinel(flags, &settings); !sentinel.ok()) return sentinel;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;
@@ -513,9 +534,10 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status witness = TakeWitness(flags, &settings); !witness.ok()) return witness;
   if (absl::Status peers = CheckPeersOfNewNode(settings); !peers.ok()) return peers;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
-  const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
+  const bool is_pair = settings.failover.has_value();
+  const bool is_hybrid = flags.clock.empty() ? is_pair : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
-  const uint64_t default_value_bytes_max = settings.redis ? kValueBytesMax : uint64_t{1} << 20;
+  const uint64_t default_value_bytes_max = is_pair ? kValueBytesMax : uint64_t{1} << 20;
   settings.value_bytes_max = flags.value_bytes_max != 0 ? flags.value_bytes_max : default_value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
   if (absl::Status memory = DivideMemory(flags, &settings); !memory.ok()) return memory;

@@ -174,24 +174,24 @@ TEST(RedisPort, HasAPrimaryUnlessItIsIndependent) {
   EXPECT_FALSE(ParseValid({"--id", "A", "--port", "1"}).failover.has_value());
   EXPECT_FALSE(failover({"--redis-mode", "independent"}).has_value());
   EXPECT_EQ(failover({}).value().wait_ms, 30'000u);
-  EXPECT_EQ(failover({"--redis-mode", "primary", "--redis-wait", "2m"}).value().wait_ms, 120'000u);
-  EXPECT_EQ(failover({"--redis-wait", "forever"}).value().wait_ms, UINT64_MAX);
-  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--redis-port", "2", "--redis-wait", "soon"}), "");
+  EXPECT_EQ(failover({"--redis-mode", "primary", "--failover-wait", "2m"}).value().wait_ms, 120'000u);
+  EXPECT_EQ(failover({"--failover-wait", "forever"}).value().wait_ms, UINT64_MAX);
+  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--redis-port", "2", "--failover-wait", "soon"}), "");
   const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--redis-mode", "primary"});
   EXPECT_NE(error.find("--redis-mode requires --redis-port"), std::string::npos) << error;
 }
 
 TEST(RedisPort, TakesATimeoutWithinItsBounds) {
   const auto with = [](const char* timeout) -> std::vector<const char*> {
-    return {"--id", "A", "--port", "1", "--redis-port", "2", "--redis-timeout", timeout};
+    return {"--id", "A", "--port", "1", "--redis-port", "2", "--failover-timeout", timeout};
   };
   EXPECT_EQ(ParseValid(with("1s")).failover.value().timeout_ms, 1000u);
   EXPECT_EQ(ParseValid(with("30s")).failover.value().timeout_ms, 30'000u);
   for (const char* const wrong : {"0", "999ms", "31s", "5", "forever"})
     EXPECT_NE(UsageErrorText(with(wrong)).find("from 1s to 30s"), std::string::npos) << wrong;
   std::vector<const char*> impatient = with("20s");
-  impatient.insert(impatient.end(), {"--redis-wait", "3s"});
-  EXPECT_NE(UsageErrorText(impatient).find("raise --redis-wait"), std::string::npos);
+  impatient.insert(impatient.end(), {"--failover-wait", "3s"});
+  EXPECT_NE(UsageErrorText(impatient).find("raise --failover-wait"), std::string::npos);
 }
 
 std::string ErrorWithRedisPort(std::vector<const char*> more) {
@@ -201,12 +201,12 @@ std::string ErrorWithRedisPort(std::vector<const char*> more) {
 
 TEST(RedisPort, RefusesAWaitBelowTheDefaultTimeout) {
   for (const char* const wait : {"0", "1999ms"}) {
-    EXPECT_NE(ErrorWithRedisPort({"--redis-wait", wait}).find("raise --redis-wait to at least 2s"),
+    EXPECT_NE(ErrorWithRedisPort({"--failover-wait", wait}).find("raise --failover-wait to at least 2s"),
               std::string::npos)
         << wait;
   }
-  EXPECT_EQ(ErrorWithRedisPort({"--redis-wait", "2s"}), "");
-  EXPECT_EQ(ErrorWithRedisPort({"--redis-wait", "1s", "--redis-timeout", "1s"}), "");
+  EXPECT_EQ(ErrorWithRedisPort({"--failover-wait", "2s"}), "");
+  EXPECT_EQ(ErrorWithRedisPort({"--failover-wait", "1s", "--failover-timeout", "1s"}), "");
 }
 
 TEST(RedisPort, HasAPrimaryOnlyForTwoNodes) {
@@ -225,13 +225,14 @@ TEST(RedisPort, HasAPrimaryOnlyForTwoNodes) {
 }
 
 std::vector<const char*> WithWitness(const char* url, std::vector<const char*> more) {
-  more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2", "--redis-witness", url});
+  more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2", "--witness", url});
   return more;
 }
 
 TEST(RedisPort, TakesAWitnessForTwoNodes) {
   for (const char* const peers : {"b:1", "a:1,b:1"}) {
-    const Settings settings = ParseValid(WithWitness("Third:1", {"--peers", peers, "--redis-wait", "60s"}));
+    const Settings settings =
+        ParseValid(WithWitness("Third:1", {"--peers", peers, "--failover-wait", "60s"}));
     EXPECT_EQ(settings.witness.value().Url(Transport::kPlainText), "http://third:1");
   }
   const auto on_one_port = WithWitness("127.0.0.3:1", {"--listen", "127.0.0.1", "--peers", "127.0.0.2:1"});
@@ -242,9 +243,8 @@ TEST(RedisPort, TakesAWitnessForTwoNodes) {
 
 TEST(RedisPort, RefusesAWrongSetUpOfAWitness) {
   const std::pair<std::vector<const char*>, const char*> cases[] = {
-      {{"--id", "A", "--port", "1", "--redis-witness", "w:1"}, "requires --redis-port"},
       {WithWitness("w:1", {"--peers", "b:1", "--redis-mode", "independent"}), "independent has none"},
-      {WithWitness("w", {"--peers", "b:1"}), "--redis-witness: "},
+      {WithWitness("w", {"--peers", "b:1"}), "--witness: "},
       {WithWitness("https://w:1", {"--peers", "b:1"}), "requires TLS"},
       {WithWitness("http://B:1", {"--peers", "b:1"}), "is one of --peers"},
       {WithWitness("127.0.0.1:1", {"--peers", "b:1"}), "is this node"},

@@ -84,7 +84,7 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
       if (!location.launcher.empty())
         node.flags.insert(node.flags.end(), {"--listen", "0.0.0.0", "--insecure"});
     } else if (options.has_witness) {
-      node.flags.insert(node.flags.end(), {"--redis-witness", location.peers.back()});
+      node.flags.insert(node.flags.end(), {"--witness", location.peers.back()});
       location.peers.pop_back();
     }
     arena->version_vectors_.emplace_back();

@@ -78,7 +78,7 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
     if (peer == nullptr || peer->state().witness.url.empty()) return;
     status_.witness.emplace().problem =
         absl::StrCat(peer->node_id(), " has the witness ", peer->state().witness.url,
-                     ", but this node has none; give both nodes the same --redis-witness");
+                     ", but this node has none; give both nodes the same --witness");
     return;
   }
   if (!status_.witness) status_.witness.emplace();
@@ -167,7 +167,7 @@ std::string FailoverReport::WhyClientsWait() const {
       options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
   return absl::StrCat("Redis clients wait ", limit, "for ", peer, ", which ",
                       lacks_mode ? "has no Redis port or another --redis-mode" : "may have newer writes",
-                      "; see --redis-wait, and 'lamppost hand-over --force' if it is gone for good");
+                      "; see --failover-wait, and 'lamppost hand-over --force' if it is gone for good");
 }
 
 void FailoverReport::WriteTo(Output* output) {

@@ -203,7 +203,7 @@ std::string Witness::WhyNoClaim() const {
 std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   const Contact* const other = peer();
   if (replica_.member_count() == 1)
-    return "--redis-witness needs exactly two members, but there is only one; use 'lamppost member add'";
+    return "--witness needs exactly two members, but there is only one; use 'lamppost member add'";
   for (const Peer& each : replica_.peers()) {
     if (each.has_answered() && each.report().fence == 0)
       return absl::StrCat(each.node_id(), " has no Redis port or another --redis-mode");
@@ -211,7 +211,7 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   if (other != nullptr && other->state().witness.url != own_.url) {
     const std::string& url = other->state().witness.url;
     return absl::StrCat(other->node_id(), url.empty() ? " has no witness" : " has the witness ", url,
-                        "; give both nodes the same --redis-witness");
+                        "; give both nodes the same --witness");
   }
   if (detector_.HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
   if (other == nullptr) return "the other node does not answer";

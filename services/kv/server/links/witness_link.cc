@@ -50,7 +50,7 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
         "the nodes' authority");
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
     return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
-  return Unfit("is not a lamppost-kv; set --redis-witness to the --port of one");
+  return Unfit("is not a lamppost-kv; set --witness to the --port of one");
 }
 
 // Returns the keys in a file of certificates, which a renewal leaves as they are. Empty on errors.
