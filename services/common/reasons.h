@@ -122,6 +122,7 @@ inline constexpr char kNoAnswer[] = "NO_ANSWER";
 inline constexpr char kNoOutcome[] = "NO_OUTCOME";
 inline constexpr char kNoRandomNumbers[] = "NO_RANDOM_NUMBERS";
 inline constexpr char kOperationMissing[] = "OPERATION_MISSING";
+inline constexpr char kOutcomeUnknown[] = "OUTCOME_UNKNOWN";
 inline constexpr char kOverloaded[] = "OVERLOADED";
 inline constexpr char kPageTokenInvalid[] = "PAGE_TOKEN_INVALID";
 inline constexpr char kParamsInvalid[] = "PARAMS_INVALID";

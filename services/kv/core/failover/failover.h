@@ -91,6 +91,8 @@ class Failover {
   // route version.
   uint64_t position() const { return primary() == nullptr ? 0 : primary()->in_sync_set.position(); }
   Clearance clearance() const;
+  // Whether a write whose request id this node does not know can have had no lasting effect at the peer.
+  bool KnowsAllRequests(uint64_t now_ms) const;
   const Route& route() const { return route_; }
   const FailoverStatus& status() const { return report_.status(); }
   const ElectionState& state() const { return state_; }

@@ -169,6 +169,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
 void InSyncSet::Join(uint64_t confirmed) {
   follower_.state = State::kJoining;
   follower_.base = replica_.version_vector();
+  follower_.brought = detector_.latest().version_vector;
   follower_.confirmed = confirmed;
   follower_.progress_ms = follower_.followed_ms = detector_.running_ms();
 }

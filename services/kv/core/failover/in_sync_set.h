@@ -66,6 +66,10 @@ class InSyncSet {
   FollowerState state() const { return follower_.state; }
   // Whether the reached peer, in any role, nearly has the writes of this node.
   bool IsPeerClose() const { return follower_.lag.IsClose(detector_.running_ms()); }
+  // Whether the replica is in sync, and this node has the writes that the replica had when it joined.
+  bool HasWritesOfReplica() const {
+    return state() == State::kInSync && follower_.brought.IsCoveredBy(replica_.version_vector());
+  }
   // As Failover::position and Failover::clearance.
   uint64_t position() const;
   const Clearance& clearance() const { return clearance_; }
@@ -82,6 +86,7 @@ class InSyncSet {
     LagMeter lag;
     Throttle throttle;
     VersionVector base;           // In kJoining: the writes from before it joined.
+    VersionVector brought;        // Unless kOut: its own version vector when it joined.
     uint64_t confirmed = 0;       // Unless kOut: its latest position.
     uint64_t progress_ms = 0;     // When it last confirmed a write or a frame, or had nothing to confirm.
     uint64_t furthest_frame = 0;  // As in Peer, at the latest Update.

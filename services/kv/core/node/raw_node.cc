@@ -135,6 +135,8 @@ void RawNode::RunWaitingWrites() {
 
 void RawNode::Run(Write write) {
   if (write.proposal.is_undoable) ++undoable_writes_;
+  if (write.proposal.may_have_run_elsewhere)
+    write.proposal.may_have_run_elsewhere = failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
   replica_->Propose(std::move(write.proposal));
   AnnounceKeyChanges();
 }

@@ -17,8 +17,7 @@ constexpr uint64_t kUnflushedBytesMax = uint64_t{8} << 20;
 // They are those that would leave right after the commit. A trace names its messages before they leave.
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
-  const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || output->has_unrepeatable_write ||
-                               awaited_by_pushes_ > flushed_;
+  const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || urgent_ > flushed_;
   if (output->batch.bytes() < replica_->options().window_bytes || waits_for_flush ||
       !output->trace.points.empty() || !replica_->CanCommit())
     return early;
@@ -45,10 +44,9 @@ absl::Status CommitPipeline::Commit(Output* output, const std::function<void()>&
 
 void CommitPipeline::RaiseRequirements(const Output& output) {
   if (output.urgency == Urgency::kMustBeStable) {
-    urgent_ = awaited_by_pushes_ = awaited_by_primary_ = awaited_ = committed_;
+    urgent_ = awaited_by_primary_ = awaited_ = committed_;
   } else if (IsSync() && !output.batch.empty() && output.urgency != Urgency::kCleanUp) {
     awaited_by_primary_ = awaited_ = committed_;
-    if (output.has_unrepeatable_write) awaited_by_pushes_ = committed_;
   }
   if (output.counter_max <= replica_->clock()->limit()) return;
   for (const auto& [commit, limit] : clock_limits_) {
@@ -67,7 +65,7 @@ void CommitPipeline::Hold(Output* output) {
   for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
     const bool is_in_sync = peers[outgoing.peer].follower_state() == FollowerState::kInSync;
     PeerQueue& queue = peers_[outgoing.peer];
-    queue.messages.push_back({is_in_sync ? awaited_by_pushes_ : awaited_, std::move(outgoing)});
+    queue.messages.push_back({is_in_sync ? urgent_ : awaited_, std::move(outgoing)});
   }
   const std::optional<Origin>& primary = replica_->whole_origin();
   for (OutgoingAnswer& outgoing : std::exchange(output->answers, {})) {

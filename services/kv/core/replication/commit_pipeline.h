@@ -113,8 +113,7 @@ class CommitPipeline {
   Storage* const storage_;
   // Numbers of commits. Each is at most the next one.
   uint64_t urgent_ = 0;              // The latest one with Urgency::kMustBeStable.
-  uint64_t awaited_by_pushes_ = 0;   // The first row of the table.
-  uint64_t awaited_by_primary_ = 0;  // The second row.
+  uint64_t awaited_by_primary_ = 0;  // The second row of the table.
   uint64_t awaited_ = 0;             // The last row.
   uint64_t committed_ = 0;
 

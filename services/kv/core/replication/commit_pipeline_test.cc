@@ -165,13 +165,11 @@ TEST_F(PipelineTest, LeavesTheReplyToAnUndoableWriteToItsCaller) {
   EXPECT_TRUE(Write().replies.empty());
 }
 
-// Otherwise the client's retry after a power failure would count a second time.
-TEST_F(PipelineTest, PushesAnIncrementWithARequestIdOnlyAfterItsFlush) {
+// Otherwise its client would wait for two flushes in a row.
+TEST_F(PipelineTest, PushesAWriteWithARequestIdToAnInSyncReplicaBeforeItsFlush) {
   Start(Durability::kSync);
   Write({1, {{"n", action::Increment{1}}}, "request"});
-  EXPECT_EQ(Sendable(), "");
-  Flush();
-  EXPECT_EQ(Sendable(), kAll);
+  EXPECT_EQ(Sendable(), "push");
 }
 
 TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
@@ -289,8 +287,8 @@ TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest)
   EXPECT_EQ(early_syncs_of(Put()), 0u);
   Proposal large = Put(large_bytes);
   EXPECT_EQ(early_syncs_of(large), 1u);
-  large.request_id = "unrepeatable";
-  EXPECT_EQ(early_syncs_of(large), 0u);
+  large.request_id = "id";
+  EXPECT_EQ(early_syncs_of(large), 1u);
 }
 
 TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {

@@ -32,9 +32,6 @@ struct Output {
   WriteBatch batch;
   uint64_t clock_limit = 0;  // The batch reserves the counters up to this one. 0: it reserves none.
   uint64_t counter_max = 0;  // No message or reply shows a greater counter.
-  // The batch has a write with a request id. If a peer had that write and this node lost the id, a retry
-  // would apply it again.
-  bool has_unrepeatable_write = false;
   std::vector<KeyChange> key_changes;
   std::vector<OutgoingMessage> messages;
   std::vector<OutgoingAnswer> answers;

@@ -41,7 +41,8 @@ absl::Status HeldReplies::Check(const Proposal& proposal, size_t members) const 
 
 void HeldReplies::Add(const Proposal& proposal, WriteResult result) {
   LAMPPOST_CHECK(replies_.size() < replies_max_, "Check has found room for the reply");
-  replies_.push_back({proposal.id, std::move(result), proposal.replicas, proposal.replicas_until_ms});
+  replies_.push_back(
+      {proposal.id, std::move(result), proposal.replicas, proposal.replicas_until_ms, proposal.is_undoable});
 }
 
 void HeldReplies::TakeDue(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies) {
@@ -49,10 +50,10 @@ void HeldReplies::TakeDue(uint64_t now_ms, CountHolders count_holders, std::vect
   for (HeldReply& held : replies_) {
     held.result.replicas = count_holders(held.result.version);
     if (held.result.replicas >= held.wanted) {
-      replies->push_back({held.id, std::move(held.result)});
+      replies->push_back({held.id, std::move(held.result), held.is_undoable});
     } else if (is_ending_ || now_ms >= held.until_ms) {
       const char* why = is_ending_ ? "the node is shutting down" : "the deadline is near";
-      replies->push_back({held.id, Pending(held.result, held.wanted, why)});
+      replies->push_back({held.id, Pending(held.result, held.wanted, why), held.is_undoable});
     } else {
       std::swap(replies_[kept], held);
       ++kept;

@@ -22,6 +22,7 @@ class HeldReplies {
     WriteResult result;
     size_t wanted;      // Members that must have the write.
     uint64_t until_ms;  // On the replica's clock.
+    bool is_undoable;
   };
   // Returns the number of members that have a write on stable storage.
   using CountHolders = absl::FunctionRef<size_t(const Timestamp&)>;

@@ -11,6 +11,11 @@ uint64_t ApproximateBytes(const KeyedVersion& entry) {
          entry.key.size() + version.amendments.size() + (version.value ? version.value->bytes.size() : 0);
 }
 
+uint64_t ApproximateRequestBytes(const RequestRecord& request) {
+  constexpr uint64_t kResultBytes = 48;
+  return kResultBytes + request.tag.id.size();
+}
+
 uint64_t MemoryBytesOf(absl::Span<const KeyedVersion> entries) {
   uint64_t bytes = 0;
   for (const auto& [key, version] : entries)

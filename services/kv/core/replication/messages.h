@@ -29,10 +29,13 @@ using LinkId = uint64_t;
 
 // Versions to send, shared by the messages to all peers.
 using Entries = std::shared_ptr<const std::vector<KeyedVersion>>;
+// Request ids with their results.
+using Requests = std::shared_ptr<const std::vector<RequestRecord>>;
 
 // The size of an entry for the limits of messages. Also limits the number of small entries, and the entries
 // of their causal contexts.
 uint64_t ApproximateBytes(const KeyedVersion& entry);
+uint64_t ApproximateRequestBytes(const RequestRecord& request);
 inline constexpr uint64_t kCausalContextEntryBytes = 4;
 // The sum of VersionMemoryBytes. A node takes no message for which it exceeds its --memory-bytes-max.
 uint64_t MemoryBytesOf(absl::Span<const KeyedVersion> entries);
@@ -62,6 +65,9 @@ using Trace = std::shared_ptr<const VectorClock>;
 // (`full` is set) contains all versions in a range of keys. A key in this range that the message lacks was
 // deleted and its tombstone collected, if `to` covers the receiver's version of it. The entries of a repair
 // (`repair_buckets` is not 0) are merged regardless of the version vector, which does not change.
+//
+// At a pair, a catch-up or full Sync begins with messages that have only `requests`. The receiver keeps these
+// in memory, and stores them with the `last` message.
 struct SyncMessage {
   Timestamp clock;  // When it was sent. Its origin is the sender's incarnation (0: undecided).
   std::string cluster;
@@ -87,7 +93,12 @@ struct SyncMessage {
   Trace trace;         // Null: the sender is not traced, or the message has no entries.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
   std::string reached_at;
+  Requests requests;  // Null: none. A push has those whose results its entries do not show.
+  // Of a message with only requests, and of the last one of a catch-up or full Sync: the sequence of the
+  // previous message with only requests; 0: there is none.
+  uint64_t requests_after = 0;
 
+  bool HasOnlyRequests() const { return requests != nullptr && !last; }
   // Whether it only asks for an answer. It has no data, so any incarnation of the receiver accepts it.
   bool IsGreeting() const { return receiver_incarnation == 0; }
   // Whether it is part of a catch-up or a full Sync. The end of an empty catch-up looks like a push.

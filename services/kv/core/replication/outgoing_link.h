@@ -33,6 +33,7 @@
 #include "services/kv/core/replication/outgoing_full_sync.h"
 #include "services/kv/core/replication/outgoing_repair.h"
 #include "services/kv/core/replication/read_ahead.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -177,6 +178,14 @@ class OutgoingLink {
   // Whether the next chunk of a catch-up or a repair is still being read in the background.
   bool IsReading() const;
 
+  // The request ids that precede the chunks of each round; see SyncMessage.
+  struct RequestQueue {
+    std::deque<RequestRecord> unsent;
+    VersionVector covered;       // The ids of these writes are in `unsent`, or have been sent.
+    uint64_t last_sequence = 0;  // Of the latest message with some of them; 0: none.
+  };
+  RequestQueue* mutable_requests() { return &catch_up_.requests; }
+
   const OutgoingFullSync& full_sync() const { return full_sync_; }
   OutgoingFullSync* mutable_full_sync() { return &full_sync_; }
   const OutgoingRepair& repair() const { return repair_; }
@@ -200,6 +209,7 @@ class OutgoingLink {
     bool is_full_sync = false;                // Only the first round can be one.
     bool is_first_round = true;
     uint64_t background_reads = 0;  // The first round earns them, and later rounds spend them.
+    RequestQueue requests;
   };
 
   // Every transition ends here. Checks the invariants of the new state.

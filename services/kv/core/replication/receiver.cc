@@ -61,6 +61,10 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known, OnP
   if (message.full) {
     if (Refusal refusal = CheckFull(message, known); refusal != Refusal::kNone) return refusal;
   }
+  const auto is_invalid = [](const RequestRecord& request) {
+    return request.tag.id.empty() || request.version.counter == 0;
+  };
+  if (message.requests && std::ranges::any_of(*message.requests, is_invalid)) return Refusal::kInvalid;
   const Origin* plausible = nullptr;
   for (const KeyedVersion& entry : EntriesOf(message)) {
     on_progress(StepsForARecord(entry.key.size()));
@@ -120,12 +124,17 @@ bool Receiver::IsCopy(LinkId link, const SyncMessage& message) const {
 // The first row that applies decides:
 //
 // | the message                      | fits if                                                         |
+// | builds on ids that are missing   | never                                                           |
 // | is a chunk of a full Sync        | see ReachesFull                                                 |
 // | names its predecessor            | that is the latest merged chunk of the process on this link     |
 // | starts within the version vector | always                                                          |
 // | resumes a catch-up               | earlier chunks of the process, from no newer snapshot, reach it |
 // | is a push                        | never                                                           |
 bool Receiver::Reaches(LinkId link, const VersionVector& version_vector, const SyncMessage& message) const {
+  if (message.requests_after != 0) {
+    const auto kept = kept_requests_.find(link);
+    if (kept == kept_requests_.end() || kept->second.sequence != message.requests_after) return false;
+  }
   if (message.full) return ReachesFull(link, message);
   const auto it = senders_.find(message.clock.origin.node_id);
   if (message.after > 0) {
@@ -215,6 +224,19 @@ void Receiver::Merged(LinkId link, const SyncMessage& message, uint64_t now_ms) 
   }
 }
 
+void Receiver::KeepRequests(LinkId link, const SyncMessage& message, size_t requests_max) {
+  auto& [sequence, requests] = kept_requests_[link];
+  sequence = message.sequence;
+  if (message.requests_after == 0) requests.clear();
+  requests.insert(requests.end(), message.requests->begin(), message.requests->end());
+  while (requests.size() > requests_max) requests.pop_front();
+}
+
+std::deque<RequestRecord> Receiver::TakeRequests(LinkId link, const SyncMessage& message) {
+  if (message.requests_after == 0) return {};
+  return std::exchange(kept_requests_.at(link).requests, {});
+}
+
 // The sender does not wait for the refusal of the last chunk, and may already have sent its later writes.
 // These must not build on that chunk, or the version vector would cover the skipped values.
 void Receiver::Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms) {
@@ -232,6 +254,7 @@ void Receiver::LinkDown(LinkId link, uint64_t now_ms) {
     if (sender.link == link) sender.under_way = false;
   }
   for (auto& [node_id, newest] : newest_) newest.is_up &= newest.link != link;
+  kept_requests_.erase(link);
   answers_.erase(link);
 }
 

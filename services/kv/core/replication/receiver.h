@@ -4,7 +4,9 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECEIVER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECEIVER_H_
 
+#include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -67,6 +69,11 @@ class Receiver {
   // but its next chunk makes it impossible to continue.
   void Merged(LinkId link, const SyncMessage& message, uint64_t now_ms);
 
+  // Keeps the newest request ids of a message that has only those. REQUIRES: it has passed Reaches.
+  void KeepRequests(LinkId link, const SyncMessage& message, size_t requests_max);
+  // Returns the kept ids that belong to this last message of a catch-up. REQUIRES: it has passed Reaches.
+  std::deque<RequestRecord> TakeRequests(LinkId link, const SyncMessage& message);
+
   // As Merged, for a chunk of a full Sync whose values were skipped.
   void Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms);
   // Whether the message continues such a full Sync, which must not raise the version vector. REQUIRES: it has
@@ -112,6 +119,10 @@ class Receiver {
     uint64_t parts = 0;          // The number of merged messages of an incomplete catch-up.
     uint64_t merged_ms = 0;      // When the latest of them was merged.
   };
+  struct KeptRequests {
+    uint64_t sequence = 0;  // Of the latest message that has brought some.
+    std::deque<RequestRecord> requests;
+  };
   bool ReachesFull(LinkId link, const SyncMessage& message) const;
   void MergedFull(LinkId link, const SyncMessage& message, uint64_t now_ms);
 
@@ -125,6 +136,7 @@ class Receiver {
   std::optional<IncomingFull> full_;
   std::map<std::string, SenderState> senders_;  // By node id.
   std::map<std::string, Newest> newest_;        // By node id.
+  std::map<LinkId, KeptRequests> kept_requests_;
 
   // Of the present group.
   std::vector<OutgoingAnswer> rejections_;

@@ -29,6 +29,13 @@ absl::Status Precondition(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kFailedPrecondition, reason, message);
 }
 
+absl::Status OutcomeUnknown() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kOutcomeUnknown,
+                            "cannot run this retry: the other node may have run an earlier attempt, and this "
+                            "pair has no witness; retry when both nodes are in sync",
+                            500);
+}
+
 // Whether a replica can have written this state. Each batch reserves the counters of its group, so no counter
 // in the state can exceed the limit.
 bool IsPossible(const State& state) {
@@ -317,7 +324,6 @@ void Replica::Write(Proposal&& proposal) {
   request.replicas = proposal.replicas;
   request.replicas_until_ms = proposal.replicas_until_ms;
   request.is_undoable = proposal.is_undoable;
-  group_.output.has_unrepeatable_write |= !proposal.request_id.empty();
   const absl::Status status = held_replies_.Check(request, member_count());
   absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(std::move(proposal)) : status;
   const bool has_written = result.ok() && result->version.counter != 0;
@@ -336,6 +342,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   }
   if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
+    if (proposal.may_have_run_elsewhere) return OutcomeUnknown();
   }
   if (proposal.transact) {
     const auto list_names = [&] { return writer_.ListNamesFor(&proposal, LeastCounter()); };
@@ -361,6 +368,8 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
   absl::StatusOr<PlannedResolution> plan =
       PlanResolution(request, ledger_, data_.table(), data_.version_vector(), group_.unix_ms);
   if (!plan.ok()) return plan.status();
+  plan->proposal.is_undoable = request.is_undoable;
+  plan->proposal.shows_version = true;
   absl::StatusOr<WriteResult> result = WriteUnchecked(std::move(plan->proposal), std::move(tag));
   if (!result.ok()) return result;
   result->resolved = plan->conflicts;
@@ -384,6 +393,7 @@ absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal&& proposal, Request
   if (written->entries.empty()) return std::move(written->result);
   if (node_.tracer()->IsOn())
     node_.tracer()->Wrote(written->result.version.counter, node_.previous_counter(), written->entries);
+  if (written->request && node_.fence() != 0) sender_.AddRequest(*std::move(written->request));
   const bool completes_push = sender_.Add(std::move(written->entries));
   if (completes_push) writer_.EndEvent();
   return std::move(written->result);
@@ -405,7 +415,9 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   const bool is_greeting = message.IsGreeting();
   if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
   node_.Received(message, refusal);
-  if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
+  if (refusal == Refusal::kNone && !is_greeting && message.HasOnlyRequests()) {
+    receiver_.KeepRequests(link, message, options_.requests_max);
+  } else if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
     const size_t first_key_change = key_changes()->Seal();
     refusal = Merge(link, message);
     MergeSiblings(first_key_change);
@@ -452,12 +464,24 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   if (message.last && (message.full || message.repair_buckets == 0)) {
     CompareOwnWrites(message.to.At(me()));
     data_.RaiseVersionVector(message.to);
+    AdoptRequests(link, message);
   }
   receiver_.Merged(link, message, group_.now_ms);
   if (!EntriesOf(message).empty()) furthest_frame_ = 0;
   if (message.full && !message.last) data_.SetFilling(true);
   if (message.last) EndFillingIfComplete();
   return refusal;
+}
+
+// Suppose that this node stored an id without its write, and that the sender then undid the write. A retry
+// would report a write that no node has. So the ids commit with the version vector that covers them.
+void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
+  const auto adopt = [this](const RequestRecord& request) {
+    data_.table()->NoteProgress(StepsForARecord(request.tag.id.size()));
+    if (version_vector().Covers(request.version)) data_.requests()->Adopt(request, &group_.output.batch);
+  };
+  absl::c_for_each(receiver_.TakeRequests(link, message), adopt);
+  if (message.requests) absl::c_for_each(*message.requests, adopt);
 }
 
 // Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,
@@ -564,6 +588,11 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
   const absl::StatusOr<size_t> keys = data_.undo_log()->BeginUndo(
       *store_, kept_counter, [this](size_t bytes) { data_.table()->NoteProgress(StepsForARecord(bytes)); });
   if (!keys.ok()) return keys;
+  // Suppose that this node has served alone before. Those writes are final, even if the peer lacks them.
+  if (IsUndoing()) {
+    data_.requests()->ForgetOwnFrom(std::max(kept_counter + 1, data_.undo_log()->FirstCounter()),
+                                    &group_.output.batch);
+  }
   sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
   ledger_.BeginUndo();
   ContinueUndo();
@@ -586,9 +615,11 @@ void Replica::ContinueUndo() {
   }
 }
 
+// An undone resolution opens its conflict again. Only the value that it has written gets a new entry.
 void Replica::UndoKey(UndoLog::Step step) {
   const std::string& key = step.key;
-  const Version* const present = ledger_.HasRoomForUndone() ? *data_.table()->Find(key) : nullptr;
+  const Version* const present =
+      ledger_.HasRoomForUndone() && !IsSystemKey(key) ? *data_.table()->Find(key) : nullptr;
   const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
   merger_.Restore(key, std::exchange(step.before, std::nullopt));
   for (Version& received : step.received) {

@@ -81,7 +81,8 @@ class Replica {
 
   // Applies a client's write. The reply is in the next output. If the write
   // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
-  // REPLICAS_PENDING; the write stays valid). REQUIRES: it has passed CheckProposal.
+  // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
+  // Proposal::may_have_run_elsewhere. REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
   // Reads keys of this group's proposals together, which is faster.
   void Prefetch(absl::Span<const absl::string_view> keys) { data_.table()->Prefetch(keys); }
@@ -173,10 +174,10 @@ class Replica {
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that
-  // another write of this node has changed since. The ledger keeps their first values (LedgerLimits).
-  // Confirms all other writes, and returns the number of keys. No effect after DATA_LOSS, or during an undo.
-  // REQUIRES: the incarnation is decided. No peer should have these writes, or accept them later; otherwise a
-  // repair brings them back.
+  // another write of this node has changed since. The ledger keeps their first values (LedgerLimits). Forgets
+  // their request ids. Confirms all other writes, and returns the number of keys. No effect after DATA_LOSS,
+  // or during an undo. REQUIRES: the incarnation is decided. No peer should have these writes, or accept them
+  // later; otherwise a repair brings them back.
   absl::StatusOr<size_t> Undo(uint64_t kept_counter);
   // A large undo continues in the next groups, also after a restart. The node may have half of a transaction
   // meanwhile. So it counts as filling, rejects all writes, and exchanges none with its peers.
@@ -290,6 +291,7 @@ class Replica {
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
+  void AdoptRequests(LinkId link, const SyncMessage& message);
   bool MustSendFullSyncFirst(const SyncMessage& message) const;
   bool MayPrune(const SyncMessage& message) const;
   Refusal FinishPruning(LinkId link, const SyncMessage& message);

@@ -1,6 +1,7 @@
 #include "services/kv/core/replication/sender.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -85,6 +86,7 @@ void Sender::SendPush(Peer* peer, const Push& push) {
   message.from = {{self, peer->link().own_sent()}};
   message.to = {{self, push.to}};
   message.entries = push.entries;
+  message.requests = push.requests;
   Send(peer, std::move(message), push.bytes);
   peer->mutable_link()->RecordPush(push.to);
 }
@@ -92,6 +94,7 @@ void Sender::SendPush(Peer* peer, const Push& push) {
 // Sends a message of a catch-up, which names its predecessor.
 void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
   message.after = peer->link().last_chunk_sequence();
+  if (message.last) message.requests_after = peer->mutable_link()->mutable_requests()->last_sequence;
   Send(peer, std::move(message), bytes);
   peer->mutable_link()->RecordChunk(bytes);
 }
@@ -153,6 +156,9 @@ void Sender::CompletePush() {
   LAMPPOST_CHECK(!own_writes_.empty(), "a push in the backlog has writes");
   backlog_.push_back({std::make_shared<const std::vector<KeyedVersion>>(std::move(own_writes_)), own_bytes_,
                       data_->version_vector().At(node_->me())});
+  if (!own_requests_.empty())
+    backlog_.back().requests =
+        std::make_shared<const std::vector<RequestRecord>>(std::exchange(own_requests_, {}));
   backlog_bytes_ += own_bytes_;
   own_writes_.clear();
   own_bytes_ = 0;
@@ -161,6 +167,7 @@ void Sender::CompletePush() {
 // The peers get the collected writes from the store.
 void Sender::StartIncarnation() {
   own_writes_.clear();
+  own_requests_.clear();
   backlog_.clear();
   own_bytes_ = 0;
   last_added_ = 0;
@@ -386,6 +393,38 @@ void Sender::ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max) {
   group_->output.reads.push_back(scan->ReadNext(bytes_max));
 }
 
+// Call it when a round opens. The peer stores ids only at the end of a round, so the progress of an
+// interrupted one does not count. Only the nodes of a pair have a fence.
+void Sender::QueueRequests(Peer* peer) {
+  if (node_->fence() == 0) return;
+  OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
+  queue.covered.RaiseAll(peer->report().version_vector);
+  std::ranges::move(data_->requests()->NotCoveredBy(queue.covered), std::back_inserter(queue.unsent));
+  queue.covered.RaiseAll(data_->version_vector());
+}
+
+// Sends queued ids while the window has room. Returns whether a chunk may follow.
+bool Sender::SendRequests(Peer* peer) {
+  OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
+  while (!queue.unsent.empty() && HasRoom(*peer)) {
+    std::vector<RequestRecord> requests;
+    uint64_t bytes = 0;
+    do {
+      bytes += ApproximateRequestBytes(queue.unsent.front());
+      requests.push_back(std::move(queue.unsent.front()));
+      queue.unsent.pop_front();
+    } while (!queue.unsent.empty() && bytes < options_.chunk_bytes);
+    SyncMessage message;
+    message.receiver_incarnation = peer->incarnation();
+    message.last = false;
+    message.requests = std::make_shared<const std::vector<RequestRecord>>(std::move(requests));
+    message.requests_after = queue.last_sequence;
+    Send(peer, std::move(message), bytes);
+    queue.last_sequence = peer->link().window().last_sequence();
+  }
+  return MaySendChunk(*peer);
+}
+
 // Sends the next chunk to a peer that catches up, if its window has room.
 //
 // The first chunk of a round is always read here. If it is also the last one, hardly any write comes in
@@ -404,8 +443,9 @@ void Sender::ContinueCatchUp(Peer* peer) {
                     .partial = data_->partially_synced_count(),
                     .extends_previous = has_partial},
                    node_->me());
-    if (!MaySendChunk(*peer)) return;
+    QueueRequests(peer);
   }
+  if (!SendRequests(peer)) return;
   ReadAhead<CatchUp>* const round = link.round_scan();
   absl::StatusOr<CatchUp::Chunk> chunk =
       round->Next(options_.chunk_bytes, [this](size_t steps) { data_->table()->NoteProgress(steps); });
@@ -550,8 +590,9 @@ void Sender::ContinueFull(Peer* peer) {
                        .gc_watermark = data_->CappedGcWatermark(),
                        .partial = data_->partially_synced_count()},
                       {.boot_id = peer->report().boot_id, .incarnation = peer->incarnation()}, node_->me());
-    if (!MaySendChunk(*peer)) return;
+    QueueRequests(peer);
   }
+  if (!SendRequests(peer)) return;
   absl::StatusOr<FullSync::Chunk> chunk = full.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
   if (RefuseIfTooSmall(peer, chunk->entries)) return;

@@ -9,6 +9,9 @@
 // A push has whole events, but a chunk of a catch-up may not. So a primary keeps its pushes until its
 // followers have confirmed them, and an in-sync replica continues with them after an interruption.
 //
+// At a pair, a retry may go to either node. A catch-up skips replaced versions, and so their request ids.
+// Each round therefore begins with the ids of all writes that the peer lacks.
+//
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_
@@ -17,6 +20,7 @@
 #include <deque>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/types/span.h"
@@ -55,6 +59,8 @@ class Sender {
   // reply waits for other members. REQUIRES: the incarnation is decided.
   // Returns whether they complete a push.
   bool Add(std::vector<KeyedVersion> writes);
+  // Lets the push of the next Add carry the result of that write.
+  void AddRequest(RequestRecord request) { own_requests_.push_back(std::move(request)); }
   // Replaces a write of about the same size. REQUIRES: it has the same key and timestamp, and its push is not
   // complete.
   void Revise(KeyedVersion write);
@@ -73,6 +79,7 @@ class Sender {
     Entries entries;
     uint64_t bytes;
     uint64_t to;  // Together with the earlier pushes, it contains all writes up to this counter.
+    Requests requests = nullptr;
   };
 
   absl::Span<Peer> peers() const { return members_->mutable_peers(); }
@@ -95,6 +102,8 @@ class Sender {
   void BeginCatchUp(Peer* peer, VersionVector start);
   template <typename Scan>
   void ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max);
+  void QueueRequests(Peer* peer);
+  bool SendRequests(Peer* peer);
   void ContinueCatchUp(Peer* peer);
   std::unique_ptr<CatchUp> ScanFrom(VersionVector from, bool sends_partial) const;
   void FinishRound(OutgoingLink* link, const VersionVector& to) const;
@@ -118,8 +127,9 @@ class Sender {
   LocalNode* const node_;
   Membership* const members_;
   Group* const group_;
-  std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
-  uint64_t own_bytes_ = 0;                // The approximate size of own_writes_.
+  std::vector<KeyedVersion> own_writes_;     // Collected for the next push, in this group and earlier ones.
+  uint64_t own_bytes_ = 0;                   // The approximate size of own_writes_.
+  std::vector<RequestRecord> own_requests_;  // For the same push.
   uint64_t added_bytes_ = 0;
   uint64_t last_added_ = 0;     // The counter of the latest write of this process and incarnation.
   std::deque<Push> backlog_;    // Pushes that some peer may still need, the oldest first.

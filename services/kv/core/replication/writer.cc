@@ -9,6 +9,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
@@ -43,6 +44,12 @@ void MarkAsRewrite(KeyChange* change) {
 bool WritesMap(const Operation& operation) {
   const auto* put = operation.As<action::Put>();
   return put != nullptr ? IsCollection(put->value.kind) : operation.Is<action::ChangeFields>();
+}
+
+// A request id names its event. Two writes of one event can give a collection the same version, so a
+// condition on the version would miss the second one.
+bool MayShareEvent(const Proposal& proposal) {
+  return proposal.is_undoable && !proposal.shows_version && proposal.request_id.empty();
 }
 
 }  // namespace
@@ -216,7 +223,7 @@ void Writer::EndEvent() {
 // A write may take names of the open event, and then need an event of its own. Its names are still unique,
 // and later than all earlier ones.
 ListNames* Writer::ListNamesFor(Proposal* proposal, uint64_t least_counter) {
-  if (!proposal->is_undoable && proposal->counter == 0) EndEvent();
+  if (!MayShareEvent(*proposal) && proposal->counter == 0) EndEvent();
   if (list_names_) return &*list_names_;
   if (open_event_) return &list_names_.emplace(open_event_->timestamp);
   proposal->counter = node_->Tick(least_counter);
@@ -245,7 +252,7 @@ void Writer::Stage(const Step& step, const KeyedVersion& entry, bool is_logged) 
 }
 
 // A write needs an event of its own if
-// - it has already taken a timestamp, or has a request id, which names its event;
+// - it has already taken a timestamp, or fails MayShareEvent;
 // - it is large, or the event is, because no message splits an event;
 // - the event has written one of its keys, so that the new version would not be higher. Only the header
 //   of a collection that goes on can be revised, with the result that one transaction would have had;
@@ -253,8 +260,7 @@ void Writer::Stage(const Step& step, const KeyedVersion& entry, bool is_logged) 
 bool Writer::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps) {
   constexpr size_t kStepsMax = 64;
   constexpr uint64_t kBytesMax = uint64_t{32} << 10;
-  if (!open_event_ || !proposal.is_undoable || proposal.counter != 0 || !proposal.request_id.empty())
-    return false;
+  if (!open_event_ || !MayShareEvent(proposal) || proposal.counter != 0) return false;
   if (steps.size() > kStepsMax || open_event_->bytes > kBytesMax) return false;
   const Timestamp& event = open_event_->timestamp;
   return absl::c_none_of(steps, [&](const Step& step) {
@@ -332,8 +338,10 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
     }
     Stage(step, entry, is_logged);
     if (operation.is_rewrite) MarkAsRewrite(&table_->key_changes()->Of(OwnerOf(key)));
+    // A resolution may change only the ledger, and its answer has to wait, too.
+    if (proposal.is_undoable && IsLedgerKey(key)) table_->key_changes()->Of(key).is_written = true;
   }
-  if (!proposal.is_undoable || !tag.id.empty()) EndEvent();
+  if (!MayShareEvent(proposal)) EndEvent();
   data_->NoteWritten(result.version);
   if (proposal.is_undoable) {
     last_undoable_counter_ = counter;
@@ -341,9 +349,10 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   }
   const auto* removal = steps.front().operation->As<action::RemoveExpired>();
   if (removal == nullptr || removal->is_eviction) collector_->NoteWrites(steps.size());
-  if (!tag.id.empty())
-    data_->requests()->Record({tag, result.version, result.sum, result.added, result.removed},
-                              &group_->output.batch);
+  if (tag.id.empty()) return written;
+  RequestRecord request = {std::move(tag), result.version, result.sum, result.added, result.removed};
+  data_->requests()->Record(request, &group_->output.batch);
+  if (result.added != 0 || result.removed != 0) written.request = std::move(request);
   return written;
 }
 

@@ -53,6 +53,8 @@ class Writer {
     std::vector<KeyedVersion> entries;
     // These replace entries of earlier writes with the same event.
     std::vector<KeyedVersion> revised_headers;
+    // Set if the write has a request id, and a result that its entries do not show.
+    std::optional<RequestRecord> request;
   };
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, Increments::IsFinished may_fold);

@@ -24,6 +24,13 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   return status;
 }
 
+KeySet KeysOf(const Proposal& proposal) {
+  KeySet keys;
+  if (proposal.resolution_request) keys.AddAll();
+  for (const Operation& operation : proposal.operations) keys.Add(operation.key);
+  return keys;
+}
+
 absl::Status CheckReady(Readiness readiness) {
   const auto unready = [](absl::string_view reason, absl::string_view why, int64_t retry_delay_ms) {
     return MakeRetryableError(absl::StatusCode::kUnavailable, reason,

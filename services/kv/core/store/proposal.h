@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/key_set.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/operation.h"
 #include "services/kv/core/value/version.h"
@@ -42,6 +43,11 @@ struct Proposal {
   // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replica::Undo.
   // Consecutive such proposals of a group may share one event.
   bool is_undoable = false;
+  // Its client learns the version, and may use it in a condition. So the write shares no event.
+  bool shows_version = false;
+  // The client has marked it as a retry. Unless the replica knows the request id, it then runs only a write
+  // that reads no key. RawNode clears the mark if the node would know the id, or belongs to a cluster.
+  bool may_have_run_elsewhere = false;
 
   uint64_t counter = 0;  // Of the event, if its transaction has already needed it.
 
@@ -50,6 +56,9 @@ struct Proposal {
 
 // Checks the operations or the resolution, and the request id. Errors as in limits.h.
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
+// Returns the keys whose unconfirmed writes the answer waits for at a pair. That includes an error, and the
+// replay of a request id. A resolution has all keys. REQUIRES: `transact` uses only the keys of `operations`.
+KeySet KeysOf(const Proposal& proposal);
 
 struct WriteResult {
   Timestamp version;  // Its counter is 0 if no operation had an effect, so that nothing was written.

@@ -2,6 +2,7 @@
 
 #include <xxhash.h>
 
+#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -61,8 +62,8 @@ absl::Status RequestTable::Load(const StoreReader& store) {
     if (!request.ok()) return request.status();
     const uint64_t number = Decoder(cursor->key()).BigEndian64();
     next_number_ = number + 1;
-    QueueOf(*request).emplace_back(number, request->tag.id);
-    by_id_.emplace(request->tag.id, *std::move(request));
+    if (by_id_.try_emplace(request->tag.id, Entry{number, *request}).second)
+      QueueOf(*request).emplace(number, request->tag.id);
   }
   return cursor->status();
 }
@@ -78,7 +79,7 @@ RequestTag RequestTable::TagOf(const Proposal& proposal) {
 std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag& tag) const {
   const auto before = by_id_.find(tag.id);
   if (before == by_id_.end()) return std::nullopt;
-  const RequestRecord& record = before->second;
+  const RequestRecord& record = before->second.request;
   if (record.tag.fingerprint != tag.fingerprint) {
     return InvalidInput(reasons::kRequestIdReused,
                         absl::StrCat("request id ", tag.id, " has been used for another write"));
@@ -95,25 +96,55 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
 
 void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
   LAMPPOST_CHECK(!request.tag.id.empty(), "only writes with a request id are recorded");
-  const auto [known, is_new] = by_id_.emplace(request.tag.id, request);
+  const auto [known, is_new] = by_id_.try_emplace(request.tag.id, Entry{next_number_, request});
   if (!is_new) {
     // The sum of a field arrives with its element, right behind the header.
-    const Queue& queue = QueueOf(request);
-    if (known->second.sum || !request.sum || known->second.version != request.version) return;
-    known->second.sum = request.sum;
-    if (!queue.empty() && queue.back().second == request.tag.id)
-      batch->Put(Space::kRequests, NumberKey(queue.back().first), EncodeRequest(known->second));
-    return;
+    auto& [number, held] = known->second;
+    if (held.sum || !request.sum || held.version != request.version) return;
+    held.sum = request.sum;
+    return batch->Put(Space::kRequests, NumberKey(number), EncodeRequest(held));
   }
   batch->Put(Space::kRequests, NumberKey(next_number_), EncodeRequest(request));
-  QueueOf(request).emplace_back(next_number_, request.tag.id);
+  Queue& queue = QueueOf(request);
+  queue.emplace_hint(queue.end(), next_number_, request.tag.id);
   ++next_number_;
-  while (own_.size() + replicated_.size() > entries_max_) {
+  while (by_id_.size() > entries_max_) {
     Queue& longer = own_.size() > replicated_.size() ? own_ : replicated_;
-    batch->Remove(Space::kRequests, NumberKey(longer.front().first));
-    by_id_.erase(longer.front().second);
-    longer.pop_front();
+    Drop(&longer, longer.begin(), batch);
   }
+}
+
+void RequestTable::Adopt(const RequestRecord& request, WriteBatch* batch) {
+  const auto known = by_id_.find(request.tag.id);
+  if (known != by_id_.end() && known->second.request.version == request.version) {
+    Queue& queue = QueueOf(request);
+    Drop(&queue, queue.find(known->second.number), batch);
+  }
+  Record(request, batch);
+}
+
+void RequestTable::ForgetOwnFrom(uint64_t counter, WriteBatch* batch) {
+  for (auto position = own_.begin(); position != own_.end();) {
+    const bool is_undone = by_id_.at(position->second).request.version.counter >= counter;
+    position = is_undone ? Drop(&own_, position, batch) : std::next(position);
+  }
+}
+
+std::vector<RequestRecord> RequestTable::NotCoveredBy(const VersionVector& known) const {
+  std::vector<RequestRecord> requests;
+  for (const Queue* const queue : {&replicated_, &own_}) {
+    for (const auto& [number, id] : *queue) {
+      const RequestRecord& request = by_id_.at(id).request;
+      if (!known.Covers(request.version)) requests.push_back(request);
+    }
+  }
+  return requests;
+}
+
+RequestTable::Queue::iterator RequestTable::Drop(Queue* queue, Queue::iterator position, WriteBatch* batch) {
+  batch->Remove(Space::kRequests, NumberKey(position->first));
+  by_id_.erase(position->second);
+  return queue->erase(position);
 }
 
 }  // namespace lamppost::kv

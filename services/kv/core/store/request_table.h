@@ -5,17 +5,20 @@
 // cannot displace the ids that clients are about to retry. Stored in memory and, in the same batch as the
 // writes, in Space::kRequests under ascending numbers.
 //
+// A node of a pair has the ids of all writes that its version vector covers, within that bound; see Sender.
+//
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_REQUEST_TABLE_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_REQUEST_TABLE_H_
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
+#include "absl/container/btree_map.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -41,22 +44,36 @@ class RequestTable {
 
   // Stores a new request id, and drops an old one if there are too many. REQUIRES: the id is not empty.
   void Record(const RequestRecord& request, WriteBatch* batch);
+  // As Record, for a record from the table of another node. It has the complete result, so it replaces a
+  // record of the same write, and then counts as the newest one.
+  void Adopt(const RequestRecord& request, WriteBatch* batch);
+  // Drops the ids of this node's writes from this counter on, because they are undone.
+  void ForgetOwnFrom(uint64_t counter, WriteBatch* batch);
+
+  // Returns the records of the writes that the vector does not cover, those of each node in their order.
+  std::vector<RequestRecord> NotCoveredBy(const VersionVector& known) const;
 
   size_t size() const { return by_id_.size(); }
 
  private:
-  using Queue = std::deque<std::pair<uint64_t, std::string>>;  // Numbers and ids, the oldest first.
+  using Queue = absl::btree_map<uint64_t, std::string>;  // The ids by their numbers, so the oldest first.
+  struct Entry {
+    uint64_t number;
+    RequestRecord request;
+  };
 
   Queue& QueueOf(const RequestRecord& request) {
     return request.version.origin.node_id == node_id_ ? own_ : replicated_;
   }
+  // Returns the next position.
+  Queue::iterator Drop(Queue* queue, Queue::iterator position, WriteBatch* batch);
 
   const std::string node_id_;
   const size_t entries_max_;
   uint64_t next_number_ = 0;
   Queue own_;
   Queue replicated_;
-  absl::flat_hash_map<std::string, RequestRecord> by_id_;  // Only for lookups; the order is never used.
+  absl::flat_hash_map<std::string, Entry> by_id_;  // Only for lookups; the order is never used.
 };
 
 }  // namespace lamppost::kv

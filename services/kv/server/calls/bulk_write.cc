@@ -85,6 +85,7 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   v1::WriteRequest write;
   write.mutable_operations()->Swap(request_.mutable_operations());
   write.set_request_id(request_.request_id());
+  write.set_retry(request_.retry());
   write.set_replicas(request_.replicas());
   if (request_.has_session()) write.mutable_session()->Swap(request_.mutable_session());
   absl::StatusOr<Proposal> proposal = ReadProposal(write, limits_, deadline_);

@@ -216,6 +216,8 @@ absl::StatusOr<Proposal> Complete(Proposal proposal, const Request& request) {
   proposal.session = *std::move(session);
   proposal.replicas = std::max<size_t>(request.replicas(), 1);
   proposal.request_id = request.request_id();
+  proposal.shows_version = true;
+  if constexpr (requires { request.retry(); }) proposal.may_have_run_elsewhere = request.retry();
   return proposal;
 }
 

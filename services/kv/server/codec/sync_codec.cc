@@ -297,6 +297,34 @@ absl::Status TakeEntries(v1::SyncRequest* message, std::vector<KeyedVersion>* en
   return absl::OkStatus();
 }
 
+void AddRequest(const RequestRecord& request, v1::SyncRequest* message) {
+  v1::RequestResult* const result = message->add_requests();
+  result->set_request_id(request.tag.id);
+  result->set_request_fingerprint(request.tag.fingerprint);
+  result->set_replaced_value(request.tag.before == RequestTag::Before::kPresent);
+  ToProto(request.version, result->mutable_version());
+  if (request.sum) result->set_sum(*request.sum);
+  result->set_added(request.added);
+  result->set_removed(request.removed);
+}
+
+absl::StatusOr<Requests> RequestsOf(const v1::SyncRequest& message) {
+  if (message.requests().empty()) return Requests();
+  if (message.requests_size() * sizeof(RequestRecord) > kDecodedBytesMax)
+    return Invalid("a message contains too many request ids");
+  std::vector<RequestRecord> requests;
+  for (const v1::RequestResult& result : message.requests()) {
+    if (result.request_id().size() > kRequestIdBytesMax) return Invalid("a request id is too long");
+    const auto before = result.replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent;
+    requests.push_back({.tag = {result.request_id(), result.request_fingerprint(), before},
+                        .version = FromProto(result.version()),
+                        .sum = result.has_sum() ? std::make_optional(result.sum()) : std::nullopt,
+                        .added = static_cast<size_t>(result.added()),
+                        .removed = static_cast<size_t>(result.removed())});
+  }
+  return std::make_shared<const std::vector<RequestRecord>>(std::move(requests));
+}
+
 // The enumerators of core and protocol have the same numbers.
 static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::SERVICE_LEVEL_NORMAL);
 static_assert(static_cast<int>(Refusal::kGap) == v1::SYNC_REFUSAL_GAP);
@@ -355,6 +383,10 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
     if (absl::Status status = TakeEntries(&message, entries.get()); !status.ok()) return status;
     sync.entries = entries;
   }
+  absl::StatusOr<Requests> requests = RequestsOf(message);
+  if (!requests.ok()) return requests.status();
+  sync.requests = *std::move(requests);
+  sync.requests_after = message.requests_after();
   sync.last = message.last();
   sync.progress = message.progress();
   sync.after = message.after();
@@ -411,6 +443,10 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   message.set_receiver_incarnation(sync.receiver_incarnation);
   ToProto(sync.from, message.mutable_from());
   ToProto(sync.to, message.mutable_to());
+  if (sync.requests) {
+    for (const RequestRecord& request : *sync.requests) AddRequest(request, &message);
+  }
+  message.set_requests_after(sync.requests_after);
   message.set_last(sync.last);
   message.set_progress(sync.progress);
   message.set_after(sync.after);
