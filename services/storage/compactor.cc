@@ -134,6 +134,7 @@ rocksdb::Status Compactor::StageEstimate(rocksdb::WriteBatch* batch) {
 
 void Compactor::NoteCommit(uint64_t bytes) {
   changed_bytes_ += bytes + uncommitted_bytes_;
+  unchecked_bytes_ += bytes;
   garbage_bytes_ += std::exchange(uncommitted_bytes_, 0);
   new_bytes_ += std::exchange(uncommitted_new_bytes_, 0);
   unslowed_bytes_ -= std::min(unslowed_bytes_, bytes);
@@ -163,7 +164,13 @@ bool Compactor::IsReplacingFiles() {
 }
 
 // A running compaction has already taken an unknown part of its room, so the previous result stays if it can.
+//
+// On a full disk, one compaction follows the other while a peer's writes arrive. The previous result must
+// then shrink with these writes, or they would take the room of the next flush. Each byte takes room twice:
+// in the store, and for its compaction.
 uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+  const uint64_t committed_bytes = std::exchange(unchecked_bytes_, 0);
+  if (is_full_) spare_bytes_ -= std::min(spare_bytes_, 2 * committed_bytes);
   const uint64_t least_bytes = free_bytes - std::min(free_bytes, RoomFor(db_, rocksdb::kReadAllTier));
   const bool is_busy = IsReplacingFiles();
   spare_bytes_ = is_busy ? std::clamp(spare_bytes_, least_bytes, free_bytes) : least_bytes;
@@ -206,7 +213,8 @@ bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
 }
 
 // CompactRange first finds the lowest level with data. If RocksDB then moves a table further down by itself,
-// the table keeps its deletions. A second run finds it there.
+// the table keeps its deletions. A second run finds it there. A reader may still hold the tables that the
+// first run has replaced, so the second one needs room of its own.
 void Compactor::CompactAll() {
   db_->Flush(rocksdb::FlushOptions()).PermitUncheckedError();
   const std::vector<uint64_t> before = TableNumbers(db_);
@@ -215,7 +223,8 @@ void Compactor::CompactAll() {
   options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
   if (!db_->CompactRange(options, nullptr, nullptr).ok()) return;
   const std::vector<uint64_t> after = TableNumbers(db_);
-  if (absl::c_find_first_of(after, before) == after.end()) return;
+  if (absl::c_find_first_of(after, before) == after.end() || !HasRoom(db_, directory_, rocksdb::kReadAllTier))
+    return;
   db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
 }
 

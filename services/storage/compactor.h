@@ -91,6 +91,7 @@ class Compactor {
   std::atomic<uint64_t> postponed_bytes_{0};  // Further garbage, which came together with new keys.
   uint64_t free_bytes_ = 0;                   // At the latest CheckSpace. Committing thread only.
   uint64_t spare_bytes_ = 0;                  // The same.
+  uint64_t unchecked_bytes_ = 0;              // Committed since then. Committing thread only.
   uint64_t version_ = 0;                      // Of the store's files, at the same time.
   std::chrono::steady_clock::time_point deletions_end_;  // Of the files that this version has replaced.
   std::atomic<bool> is_losing_room_{false};

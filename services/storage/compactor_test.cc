@@ -1,4 +1,6 @@
 // The disk space of deleted data comes back without further writes.
+#include "services/storage/compactor.h"
+
 #include <algorithm>
 #include <filesystem>
 #include <memory>
@@ -8,9 +10,12 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "gtest/gtest.h"
+#include "rocksdb/listener.h"
 #include "services/storage/rocksdb_storage.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
 namespace {
@@ -137,6 +142,43 @@ TEST_F(CompactorTest, WaitsForTheEndOfASteadyFlowOfNewAndDeletedKeys) {
   was_steady &= absl::Now() - committed < absl::Milliseconds(kIntervalMs / 2);
   EXPECT_FALSE(was_steady && has_table);
   EXPECT_TRUE(ShrinksTo(64 << 10)) << FileBytes();
+}
+
+class HeldFlush : public rocksdb::EventListener {
+ public:
+  void OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) override {
+    has_begun.Notify();
+    may_end.WaitForNotification();
+  }
+
+  absl::Notification has_begun;
+  absl::Notification may_end;
+};
+
+// A full node accepts its peer's writes while a quarter of the reserve is spare. If the spare room stayed the
+// same during slow compactions, these writes would fill the disk, and the next flush would stop the node.
+TEST_F(CompactorTest, CountsTheWritesOnAFullDiskAlsoWhileItIsBusy) {
+  constexpr uint64_t kMiB = 1 << 20;
+  storage_.reset();
+  std::filesystem::remove_all(directory_);
+  const auto flush = std::make_shared<HeldFlush>();
+  rocksdb::Options options;
+  options.create_if_missing = true;
+  options.listeners = {flush};
+  std::unique_ptr<rocksdb::DB> db;
+  ASSERT_TRUE(OpenRocksDb(options, directory_, &db).ok());
+  ASSERT_TRUE(db->Put(rocksdb::WriteOptions(), "key", "value").ok());
+  Compactor compactor(db.get(), directory_, absl::Hours(1), Compactor::Timing::kLate);
+  ASSERT_GT(compactor.CheckSpace(/*free_bytes=*/15 * kMiB, /*reserve_bytes=*/16 * kMiB), 14 * kMiB);
+
+  rocksdb::FlushOptions in_background;
+  in_background.wait = false;
+  ASSERT_TRUE(db->Flush(in_background).ok());
+  flush->has_begun.WaitForNotification();
+  ASSERT_TRUE(db->Put(rocksdb::WriteOptions(), "of the peer", std::string(3 * kMiB, 'x')).ok());
+  compactor.NoteCommit(3 * kMiB);
+  EXPECT_LE(compactor.CheckSpace(12 * kMiB, 16 * kMiB), 9 * kMiB);
+  flush->may_end.Notify();
 }
 
 }  // namespace
