@@ -130,10 +130,11 @@ class Policy {
   // UNAUTHENTICATED: CREDENTIALS_MISSING, TOKEN_UNKNOWN or an error of Authorities::Verify. PERMISSION_DENIED
   // (USER_UNKNOWN): the certificate belongs to a user who is not in the list.
   absl::StatusOr<Caller> Identify(const Credentials& credentials, absl::Time now) const;
+  // For the owner of a certificate that another node has verified. PERMISSION_DENIED (USER_UNKNOWN).
+  absl::StatusOr<Roles> RolesOf(const Identity& identity) const;
 
  private:
   absl::StatusOr<Caller> ByToken(absl::string_view token) const;
-  absl::StatusOr<Roles> RolesOf(const Identity& identity) const;
 
   const std::optional<Authorities> authorities_;
   const std::optional<AccessList> access_;

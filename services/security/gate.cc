@@ -69,12 +69,20 @@ std::string TokenIn(absl::string_view authorization) {
   return std::string(absl::StripAsciiWhitespace(authorization.substr(kBearer.size())));
 }
 
-std::optional<std::string> TokenOf(const Gate::Context& context) {
-  const auto& metadata = context.client_metadata();
-  const auto it = metadata.find("authorization");
-  if (it == metadata.end()) return std::nullopt;
-  return TokenIn(absl::string_view(it->second.data(), it->second.size()));
+std::optional<std::string> MetadataOf(const Gate::Context& context, const char* key) {
+  const auto it = context.client_metadata().find(key);
+  if (it == context.client_metadata().end()) return std::nullopt;
+  return std::string(it->second.data(), it->second.size());
 }
+
+std::optional<std::string> TokenOf(const Gate::Context& context) {
+  const std::optional<std::string> authorization = MetadataOf(context, "authorization");
+  return authorization ? std::make_optional(TokenIn(*authorization)) : std::nullopt;
+}
+
+// The client of a passed-on call has one of these: its token, or the URI in its certificate.
+constexpr char kClientTokenKey[] = "lamppost-client-token-bin";
+constexpr char kClientUriKey[] = "lamppost-client-uri";
 
 constexpr char kOriginKey[] = "lamppost-origin-key";
 constexpr char kOriginAlias[] = "lamppost-origin-alias";
@@ -180,11 +188,46 @@ Credentials Gate::CredentialsOf(const Context& context) const {
   return {it == enrolled_.end() ? Chain() : it->second, std::nullopt};
 }
 
-absl::StatusOr<Caller> Gate::Identify(const Context& context) {
+absl::StatusOr<Caller> Gate::IdentifySender(const Context& context) {
   absl::StatusOr<Caller> caller = policy()->Identify(CredentialsOf(context), absl::Now());
   if (!caller.ok() && ErrorReason(caller.status()) == reasons::kCertificateRefused)
     on_certificate_refused_(PeerOf(context));
   return caller;
+}
+
+absl::StatusOr<Caller> Gate::Identify(const Context& context) {
+  absl::StatusOr<Caller> sender = IdentifySender(context);
+  if (!sender.ok() || sender->identity.kind != Identity::Kind::kNode) return sender;
+  const std::optional<std::string> token = MetadataOf(context, kClientTokenKey);
+  const std::optional<std::string> uri = MetadataOf(context, kClientUriKey);
+  if (!token && !uri) return sender;
+  if (absl::MutexLock lock(&mutex_); sender->identity.name != proxy_) {
+    constexpr int64_t kRetryDelayMs = 100;
+    return MakeRetryableError(
+        absl::StatusCode::kUnavailable, reasons::kNoPrimary,
+        absl::StrCat(sender->identity.Text(), " has passed the call on, but is not a connected peer; retry"),
+        kRetryDelayMs);
+  }
+  if (token) return policy()->Identify({Chain(), token}, absl::Now());
+  absl::StatusOr<Identity> client = ParseIdentityUri(*uri);
+  if (!client.ok()) return client.status();
+  absl::StatusOr<Roles> roles = policy()->RolesOf(*client);
+  if (!roles.ok()) return roles.status();
+  return Caller{*std::move(client), *std::move(roles)};
+}
+
+void Gate::SetProxy(const std::string& node_id) {
+  absl::MutexLock lock(&mutex_);
+  if (std::exchange(proxy_, node_id) != node_id) policy_number_.fetch_add(1, std::memory_order_release);
+}
+
+absl::Status Gate::Authenticate(const Context& context, grpc::ClientContext* passed_on) {
+  const absl::StatusOr<Caller> caller = IdentifySender(context);
+  if (!caller.ok()) return Refuse(context, caller.status());
+  if (passed_on == nullptr) return absl::OkStatus();
+  const std::optional<std::string> token = TokenOf(context);
+  passed_on->AddMetadata(token ? kClientTokenKey : kClientUriKey, token ? *token : caller->identity.Uri());
+  return absl::OkStatus();
 }
 
 absl::StatusOr<Caller> Gate::Identify(const Credentials& credentials, absl::string_view peer) {
@@ -236,7 +279,7 @@ absl::Status Gate::RefusePlainText(const Context& context) {
 }
 
 absl::StatusOr<std::string> Gate::AuthorizeNode(const Context& context) {
-  const absl::StatusOr<Caller> caller = Identify(context);
+  const absl::StatusOr<Caller> caller = IdentifySender(context);
   if (!caller.ok()) return Refuse(context, caller.status());
   if (absl::Status status = CheckOwnCertificate(); !status.ok()) return Refuse(context, status);
   if (caller->identity.kind == Identity::Kind::kNode) return caller->identity.name;

@@ -70,6 +70,13 @@ class Gate {
   // Changes whenever running streams need another check. Above 0.
   uint64_t policy_number() const { return policy_number_.load(std::memory_order_acquire); }
 
+  // Sets the only node that may pass calls on, the peer of a pair; empty: none. Such a call has the rights
+  // that this gate gives to its client. From any other node, it fails with UNAVAILABLE (NO_PRIMARY).
+  void SetProxy(const std::string& node_id);
+  // Whether the caller has valid credentials of its own, whatever its roles are. If `passed_on` is not null,
+  // it then gets these credentials.
+  absl::Status Authenticate(const Context& context, grpc::ClientContext* passed_on = nullptr);
+
   absl::Status Authorize(const Context& context, Right right);
   absl::Status AuthorizeFunction(const Context& context, absl::string_view method);
   // Identifies the client of another protocol. peer: its address as gRPC writes it.
@@ -93,12 +100,15 @@ class Gate {
  private:
   std::shared_ptr<const Policy> policy() const;
   Credentials CredentialsOf(const Context& context) const;
+  // The sender of a call, and the client on whose behalf it calls, which is usually the same.
+  absl::StatusOr<Caller> IdentifySender(const Context& context);
   absl::StatusOr<Caller> Identify(const Context& context);
   absl::Status Refuse(const Context& context, const absl::Status& refusal);
 
   mutable absl::Mutex mutex_;
   std::shared_ptr<const Policy> policy_ ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<std::string, Chain> enrolled_ ABSL_GUARDED_BY(mutex_);  // By alias.
+  std::string proxy_ ABSL_GUARDED_BY(mutex_);
   std::atomic<uint64_t> policy_number_{1};
   std::atomic<bool> has_own_expired_{false};
   std::function<void(absl::string_view peer)> on_certificate_refused_ = [](absl::string_view) {};

@@ -209,12 +209,14 @@ class FunctionServerVerifier : public ExternalCertificateVerifier {
   void Cancel(TlsCustomVerificationCheckRequest*) override {}
 };
 
-// Verifies a server with a secret. gRPC would ignore the copies of its certificate; see IssueCertificate.
-class CopyVerifier : public ExternalCertificateVerifier {
+// Verifies the chain of a server, and its owner. gRPC would ignore the copies of a certificate that comes
+// from a secret; see IssueCertificate.
+class NodeVerifier : public ExternalCertificateVerifier {
  public:
-  // Both are files of authorities. They differ if the server is a witness.
-  CopyVerifier(std::string trusted, std::string of_cluster)
-      : trusted_(std::move(trusted)), of_cluster_(std::move(of_cluster)) {}
+  // The first two are files of authorities. They differ if the server is a witness. node_id: empty for any
+  // owner.
+  NodeVerifier(std::string trusted, std::string of_cluster, std::string node_id)
+      : trusted_(std::move(trusted)), of_cluster_(std::move(of_cluster)), node_id_(std::move(node_id)) {}
 
   bool Verify(TlsCustomVerificationCheckRequest* request, std::function<void(grpc::Status)>,
               grpc::Status* status) override {
@@ -240,43 +242,54 @@ class CopyVerifier : public ExternalCertificateVerifier {
       return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateOfAnother,
                        "the witness has the cluster's secret");
     }
-    return VerifyWith(trusted_, chain);
+    const absl::StatusOr<Identity> owner = VerifyWith(trusted_, chain);
+    const Identity expected = {Identity::Kind::kNode, node_id_};
+    if (!owner.ok() || node_id_.empty() || *owner == expected) return owner.status();
+    return MakeError(
+        absl::StatusCode::kUnauthenticated, reasons::kCertificateOfAnother,
+        absl::StrCat("the certificate belongs to ", owner->Text(), ", not to ", expected.Text()));
   }
 
-  static absl::Status VerifyWith(const std::string& path, absl::string_view chain) {
+  static absl::StatusOr<Identity> VerifyWith(const std::string& path, absl::string_view chain) {
     const absl::StatusOr<std::string> pem = ReadTextFile(path);
     if (!pem.ok()) return pem.status();
     const absl::StatusOr<Authorities> authorities = Authorities::Parse(*pem);
-    return authorities.ok() ? authorities->Verify(chain, absl::Now()).status() : authorities.status();
+    if (!authorities.ok()) return authorities.status();
+    const auto verified = authorities->Verify(chain, absl::Now());
+    if (!verified.ok()) return verified.status();
+    return verified->identity;
   }
 
   const std::string trusted_;
   const std::string of_cluster_;
+  const std::string node_id_;
   RefusalLog log_;
 };
 
 // trusted: the file of the authorities that may sign the server's certificate.
 std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(const TlsFiles& files,
-                                                              const std::string& trusted) {
+                                                              const std::string& trusted,
+                                                              const std::string& node_id = "") {
   TlsChannelCredentialsOptions options;
   options.set_certificate_provider(Watch({files.certificate, files.key, trusted, ""}));
   options.watch_identity_key_cert_pairs();
   options.watch_root_certs();
   options.set_check_call_host(false);
-  if (files.secret.empty()) {
+  if (files.secret.empty() && node_id.empty()) {
     options.set_certificate_verifier(std::make_shared<grpc::experimental::NoOpCertificateVerifier>());
   } else {
     options.set_verify_server_certs(false);
     options.set_certificate_verifier(
-        ExternalCertificateVerifier::Create<CopyVerifier>(trusted, files.authorities));
+        ExternalCertificateVerifier::Create<NodeVerifier>(trusted, files.authorities, node_id));
   }
   return grpc::experimental::TlsCredentials(options);
 }
 
 }  // namespace
 
-std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files) {
-  return MakeNodeCredentials(files, files.authorities);
+std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files,
+                                                              const std::string& node_id) {
+  return MakeNodeCredentials(files, files.authorities, node_id);
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files) {
@@ -413,8 +426,8 @@ ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issu
 
 ServerTls::~ServerTls() = default;
 
-std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials() const {
-  return MakePeerCredentials(files_);
+std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials(const std::string& node_id) const {
+  return MakePeerCredentials(files_, node_id);
 }
 
 // gRPC's clients reload certificate and key themselves.

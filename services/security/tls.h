@@ -77,9 +77,10 @@ absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files);
 absl::StatusOr<std::string> ReadTextFile(const std::string& path);
 
 // Credentials of a node that calls other nodes: it presents its certificate and accepts those of the same
-// authorities. The caller must check the identity of each connection (PeerIdentity). Reloads the files when
-// they change.
-std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files);
+// authorities. With a node id, it accepts only that node. Otherwise the caller must check the identity of
+// each connection (PeerIdentity). Reloads the files when they change.
+std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files,
+                                                              const std::string& node_id = "");
 // The same for a node that calls its witness.
 std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files);
 
@@ -151,7 +152,7 @@ class ServerTls {
   // Expiry of the certificate, or of its authority if that is earlier.
   absl::Time not_after() const { return absl::FromUnixSeconds(not_after_unix_s_.load()); }
   // See MakePeerCredentials.
-  std::shared_ptr<grpc::ChannelCredentials> NewPeerCredentials() const;
+  std::shared_ptr<grpc::ChannelCredentials> NewPeerCredentials(const std::string& node_id = "") const;
 
  private:
   ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issuer,

@@ -131,6 +131,12 @@ grpc::ByteBuffer CallContext::ResponseBytes(const grpc::CallbackServerContext& c
   return UncountedResponseBytes(context, response);
 }
 
+grpc::ByteBuffer CallContext::ResponseBytes(const grpc::CallbackServerContext& context,
+                                            grpc::ByteBuffer response) const {
+  CountAnswer(context);
+  return unread_answers_ == nullptr ? response : unread_answers_->Count(context, std::move(response));
+}
+
 grpc::ByteBuffer CallContext::UncountedResponseBytes(const grpc::CallbackServerContext& context,
                                                      const google::protobuf::MessageLite& response) const {
   grpc::ByteBuffer bytes = MessageBytes(response);

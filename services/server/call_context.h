@@ -150,6 +150,9 @@ class CallContext {
   grpc::ByteBuffer ResponseBytes(const grpc::CallbackServerContext& context,
                                  const google::protobuf::MessageLite& response) const;
 
+  // The same for a response that another server has serialised. It must consist of one slice.
+  grpc::ByteBuffer ResponseBytes(const grpc::CallbackServerContext& context, grpc::ByteBuffer response) const;
+
   // Returns the status for the reactor's Finish, and puts the clock into the call's trailers. Call it once
   // for each failed call. counter: from Tick, if the error is an event.
   grpc::Status Failure(grpc::CallbackServerContext* context, const absl::Status& status,
@@ -218,14 +221,17 @@ class RawCall {
   // The response or the error will be an event.
   void MarkAsEvent() { is_event_ = true; }
 
-  // Sends the response with the server's clock.
+  // Turns the response into its bytes, with the server's clock. Answer does so itself, so only a call that
+  // ends on a busy thread needs it.
+  void Serialize() {
+    if (std::exchange(is_serialized_, true)) return;
+    is_event_ ? call_context_->Stamp(&response_) : call_context_->ShowClock(response_.mutable_clock());
+    *out_ = call_context_->UncountedResponseBytes(*context_, response_);
+  }
+
+  // Sends the response.
   static void Answer(std::unique_ptr<RawCall> call) {
-    if (call->is_event_) {
-      call->call_context_->Stamp(&call->response_);
-    } else {
-      call->call_context_->ShowClock(call->response_.mutable_clock());
-    }
-    *call->out_ = call->call_context_->UncountedResponseBytes(*call->context_, call->response_);
+    call->Serialize();
     call->reactor_->Finish(grpc::Status::OK);
   }
 
@@ -243,6 +249,7 @@ class RawCall {
   Request request_;
   Response response_;
   bool is_event_ = false;
+  bool is_serialized_ = false;
 };
 
 // For BeginCall: these return the counter that a request brings to the clock, or nothing if the call is no

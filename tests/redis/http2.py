@@ -1,4 +1,4 @@
-"""Just enough of HTTP/2 to flood a server with gRPC calls. It obeys all limits, and discards the answers."""
+"""Just enough of HTTP/2 to forge gRPC calls, and to flood a server with them. It obeys all limits."""
 
 import dataclasses
 import itertools
@@ -30,12 +30,32 @@ class Stream:
     credit: int = 0  # Its window, without the initial one.
 
 
-def call_repeatedly(connection, path, token, message, calls_at_once):
-    """Returns when the server ends the connection. The path and the token must be short."""
+def header_block(path, metadata):
+    """The path and the metadata must be short."""
     headers = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "127.0.0.1", "te": "trailers",
-               "content-type": "application/grpc", **({"authorization": f"Bearer {token}"} if token else {})}
-    block = b"".join(b"\0%c%b%c%b" % (len(name), name.encode(), len(value), value.encode())
-                     for name, value in headers.items())
+               "content-type": "application/grpc", **metadata}
+    return b"".join(b"\0%c%b%c%b" % (len(name), name.encode(), len(value), value.encode())
+                    for name, value in headers.items())
+
+
+def succeeds(connection, path, metadata, message):
+    """Makes one unary call with a small message on a new connection. Returns whether it has got a response."""
+    connection.sendall(PREFACE + frame(SETTINGS, 0, 0) + frame(HEADERS, END_HEADERS, 1, header_block(path, metadata)) +
+                       frame(DATA, END_STREAM, 1, struct.pack(">BI", 0, len(message)) + message))
+    with connection.makefile("rb") as frames:
+        while True:
+            head = frames.read(9)
+            kind, flags = head[3:5]
+            frames.read(int.from_bytes(head[:3]))
+            if kind == DATA or (kind == HEADERS and flags & END_STREAM):
+                return kind == DATA
+            if kind == SETTINGS and not flags & ACK:
+                connection.sendall(frame(SETTINGS, ACK, 0))
+
+
+def call_repeatedly(connection, path, token, message, calls_at_once):
+    """Discards the answers, and returns when the server ends the connection."""
+    block = header_block(path, {"authorization": f"Bearer {token}"} if token else {})
     body = memoryview(struct.pack(">BI", 0, len(message)) + message)
     settings = {MAX_CONCURRENT_STREAMS: 1, INITIAL_WINDOW_SIZE: FIRST_WINDOW, MAX_FRAME_SIZE: 16_384}
     window = FIRST_WINDOW

@@ -79,10 +79,10 @@ class RedisNode(RedisPort, Node):
         return Roles(status.get("primary"), int(status.get("epoch", 0)), set(status.get("inSync", [])))
 
     def own_value(self, key):
-        """Returns the text in this node's own store, or None. The Redis port would ask the primary."""
-        answer = self.post("lamppost.kv.v1.KvService/Get", key=key)
+        """Returns the text in this node's own store, or None. A read would ask the primary."""
+        answer = self.post("lamppost.kv.v1.AdminService/Explain", key=key)
         assert "code" not in answer, answer
-        return answer.get("value", {}).get("text")
+        return None if answer.get("expired") else answer.get("current", {}).get("value", {}).get("text")
 
 
 class NodeWithPassword(RedisNode):

@@ -158,19 +158,6 @@ class HistoryTest(WitnessTest):
         a.start()
         self.assert_after_recovery(lock="A")
 
-    def test_grpc_clients_use_both_sides_of_a_cut(self):
-        a, b, w = self.start_hosts()
-        with self.router.cut(a, b, w):
-            self.assertIn("version", a.post(KV + "Put", key="early", value={"text": "A"}))
-            self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
-            wait_for("A to refuse", lambda: is_refusal(a.call("PING")))
-            for node in a, b:
-                for key in node.id, "lock":
-                    answer = node.post(KV + "Put", key=key, value={"text": node.id}, condition={"exists": False})
-                    self.assertIn("version", answer)
-                self.assertEqual(node.own_value("lock"), node.id)
-        self.assert_after_recovery(b, early="A", A="A", B="B")
-
 
 class FurtherHistoryTest(WitnessTest):
     def test_an_isolated_primary_undoes_its_pop_after_a_kill(self):

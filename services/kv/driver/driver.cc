@@ -43,7 +43,7 @@ absl::Status Overloaded() {
 
 RawNode::Write WriteOf(Driver::QueuedWrite&& write, ProposalId id) {
   write.proposal.id = id;
-  return {std::move(write.proposal), write.bytes, write.is_long, write.read_only_rank};
+  return {std::move(write.proposal), write.bytes, write.is_long, write.read_only_rank, write.route_version};
 }
 
 // Starts measuring when it is created.
@@ -99,7 +99,7 @@ Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* o
       replica_(node->replica()),
       storage_(storage),
       outbox_(outbox),
-      data_(replica_, storage) {}
+      data_(replica_, storage, /*needs_confirmation=*/node->failover() != nullptr) {}
 
 Driver::~Driver() {
   Stop();
@@ -160,15 +160,16 @@ RecentReads* Driver::recent_reads() const {
   return replica_->evictor().recent_reads();
 }
 
-void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
-  if (absl::Status refusal = Offer(&proposal, bytes, waiter); !refusal.ok()) waiter->Done(refusal);
+void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter, RouteVersion route_version) {
+  const absl::Status refusal = Offer(&proposal, bytes, waiter, route_version);
+  if (!refusal.ok()) waiter->Done(refusal);
 }
 
 absl::Status Driver::Admit(size_t writes, uint64_t bytes) {
   if (stopping_) return ShuttingDown();
-  const size_t waiting = queued_writes_ + deferred_writes_;
+  const size_t waiting = queued_writes_ + deferred_writes_ + unanswered_writes_;
   const bool is_too_large =
-      waiting > 0 && queued_bytes_ + deferred_bytes_ + bytes > options_.queued_bytes_max;
+      waiting > 0 && queued_bytes_ + deferred_bytes_ + unanswered_bytes_ + bytes > options_.queued_bytes_max;
   if (waiting + writes > options_.queued_writes_max || is_too_large) {
     meter_.overloaded.fetch_add(1, std::memory_order_relaxed);
     return Overloaded();
@@ -178,10 +179,13 @@ absl::Status Driver::Admit(size_t writes, uint64_t bytes) {
   return absl::OkStatus();
 }
 
-absl::Status Driver::Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter) {
+absl::Status Driver::Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter,
+                           RouteVersion route_version) {
   absl::MutexLock lock(&mutex_);
   if (absl::Status refusal = Admit(1, bytes); !refusal.ok()) return refusal;
-  queue_.push_back(QueuedWrite{std::move(*proposal), bytes, waiter});
+  proposal->is_undoable |= route_version.has_value();
+  queue_.push_back(QueuedWrite{
+      .proposal = std::move(*proposal), .bytes = bytes, .waiter = waiter, .route_version = route_version});
   return absl::OkStatus();
 }
 
@@ -197,6 +201,31 @@ absl::Status Driver::OfferAll(absl::Span<QueuedWrite> writes) {
 Driver::Queued Driver::queued() const {
   absl::MutexLock lock(&mutex_);
   return {queued_writes_ + deferred_writes_, queued_bytes_ + deferred_bytes_};
+}
+
+void Driver::ConfirmRead(uint64_t route_version, const KeySet& keys,
+                         absl::AnyInvocable<void(absl::Status)> next) {
+  if (answers_.size() >= options_.queued_writes_max + options_.queued_tasks_max) return next(Overloaded());
+  answers_.Hold({route_version, route_.CommitNumberFor(keys)},
+                [next = std::move(next)](UnconfirmedAnswers::Verdict verdict) mutable {
+                  const bool is_lost = verdict == UnconfirmedAnswers::Verdict::kLost;
+                  next(is_lost ? NoPrimary("it is no longer the primary") : absl::OkStatus());
+                });
+}
+
+// The group ends with ReportIfDrained.
+void Driver::ReportDrained(uint64_t route_version) {
+  Post([this, route_version](Replica*) { port_drained_version_ = route_version; });
+}
+
+// If the report is refused, the hand-over goes on after FailoverOptions::drain_ms.
+void Driver::ReportIfDrained() {
+  const Route& route = node_->failover()->route();
+  const bool is_port_drained = !options_.has_redis_port || port_drained_version_ == route.version;
+  if (route.kind != Route::Kind::kDrain || !is_port_drained || answers_.size() > 0 ||
+      std::exchange(drained_version_, route.version) == route.version)
+    return;
+  PostToFailover([version = route.version](Failover* failover) { failover->Drained(version); }).IgnoreError();
 }
 
 void Driver::Post(Task task) {
@@ -341,7 +370,7 @@ void Driver::AwaitInputs() {
     return !queue_.empty() || has_more_than_writes();
   };
   mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(timeout_ms));
-  if (!queue_.empty() && node_->ShouldGatherWrites(waiters_.size()))
+  if (!queue_.empty() && node_->ShouldGatherWrites(waiters_.size() + answers_.size()))
     mutex_.AwaitWithTimeout(absl::Condition(&has_more_than_writes), absl::Milliseconds(kGatherMs));
 }
 
@@ -416,7 +445,7 @@ void Driver::Finish() {
 void Driver::RunGroup(absl::Span<Input>* inputs) {
   if (absl::Status status = Advance(); !status.ok()) Fail(status);
   if (!failed_ && inputs->empty() && node_->MaySkipGroup()) {
-    route_.Publish(*node_);
+    PublishRoute();
     return NoteResponsiveness();
   }
   RunBetweenGroups();
@@ -481,7 +510,14 @@ void Driver::Apply(Input&& input) {
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
-  waiters_.emplace(next_proposal_, AppliedWrite{write.waiter, write.began});
+  AppliedWrite applied = {write.waiter, write.began, write.route_version};
+  if (write.route_version) {
+    applied.bytes = write.bytes;
+    applied.keys = KeysOf(write.proposal);
+    ++unanswered_writes_;
+    unanswered_bytes_ += write.bytes;
+  }
+  waiters_.emplace(next_proposal_, std::move(applied));
   node_->Propose(WriteOf(std::move(write), next_proposal_++));
 }
 
@@ -492,7 +528,7 @@ void Driver::ProposeFirst(QueuedWrite write) {
 
 // RocksDB reports no progress within one write. KeepAlive uses no state that this write changes.
 absl::Status Driver::Commit(const Output& output) {
-  if (options_.has_redis_port) route_.AddCommit(*node_);
+  if (options_.has_redis_port || has_failover()) route_.AddCommit(*node_);
   read_clock_.StayBefore(output.next_expiry_unix_ms);
   for (OutgoingMessage& outgoing : node_->TakeEarlySyncs())
     outbox_->Send(outgoing.peer, std::move(outgoing.message));
@@ -557,11 +593,19 @@ absl::Status Driver::Advance() {
   for (const OutgoingAnswer& outgoing : ready.sendable.answers) outbox_->SendAnswer(outgoing);
   SendReplies(ready.sendable.replies);
   if (!ready.output) return absl::OkStatus();
-  route_.Publish(*node_);
+  PublishRoute();
   if (ready.heartbeat) outbox_->SendHeartbeat(ready.heartbeat->peer, std::move(ready.heartbeat->heartbeat));
   if (ready.witness_call) outbox_->CallWitness(*ready.witness_call);
   Dispatch(*std::move(ready.output), ready.announced_key_changes);
   return absl::OkStatus();
+}
+
+// A watch checks the route after it has read the data, so the data of a deposed primary must come second.
+void Driver::PublishRoute() {
+  route_.Publish(*node_);
+  if (!has_failover()) return;
+  data_.Confirm(node_->failover()->confirmed_counter());
+  data_.Publish(node_->pipeline().flushed());
 }
 
 // Runs on one of flushers_.
@@ -618,6 +662,10 @@ void Driver::NoteResponsiveness() {
   if (route_.Serves(now_ms) && !HasDiskStalled())
     responsive_until_ms_ = now_ms + std::max(timeout_ms, 2 * QuietTickMs());
   if (failover != nullptr && failover->route().kind == Route::Kind::kRefuse) responsive_until_ms_ = 0;
+  if (failover != nullptr) {
+    SendConfirmedAnswers();
+    ReportIfDrained();
+  }
   if (options_.on_publish) options_.on_publish();
 }
 
@@ -639,24 +687,49 @@ void Driver::Dispatch(Output output, size_t announced_key_changes) {
 
 void Driver::SendReplies(const std::vector<Reply>& replies) {
   if (replies.empty()) return;
-  std::vector<WriteWaiter*> waiters;
+  std::vector<std::pair<WriteWaiter*, const Reply*>> waiters;
   waiters.reserve(replies.size());
+  size_t answers = 0;
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
   for (const Reply& reply : replies) {
     const AppliedWrite write = waiters_.extract(reply.id).mapped();
     requests_.Record(now - write.began);
-    waiters.push_back(write.waiter);
+    if (write.route_version) {
+      HoldAnswer(write, reply.result);
+    } else {
+      waiters.emplace_back(write.waiter, &reply);
+      if (write.waiter->SendsAnswer()) ++answers;
+    }
   }
-  const size_t answers = std::count_if(waiters.begin(), waiters.end(),
-                                       [](WriteWaiter* waiter) { return waiter->SendsAnswer(); });
-  const auto reply_to_all = [&] {
-    for (size_t i = 0; i < waiters.size(); ++i) waiters[i]->Done(replies[i].result);
+  SendTogether(answers, [&] {
+    for (const auto& [waiter, reply] : waiters) waiter->Done(reply->result);
+  });
+}
+
+// An error waits, too, because a failed condition shows its key. Unlike a Redis reply, an answer shows
+// counters, so it also waits for their reservation.
+void Driver::HoldAnswer(const AppliedWrite& write, const absl::StatusOr<WriteResult>& result) {
+  auto answer = [this, waiter = write.waiter, bytes = write.bytes,
+                 result](UnconfirmedAnswers::Verdict verdict) {
+    --unanswered_writes_;
+    unanswered_bytes_ -= bytes;
+    if (verdict == UnconfirmedAnswers::Verdict::kSend) return waiter->Done(result);
+    waiter->Done(PrimaryLost("the node stopped being the primary before the write was confirmed"));
   };
-  if (options_.send_replies && answers > 0) {
-    options_.send_replies(answers, reply_to_all);
-  } else {
-    reply_to_all();
-  }
+  if (ErrorReason(result.status()) == reasons::kNoPrimary) return answer(UnconfirmedAnswers::Verdict::kSend);
+  answers_.Hold({*write.route_version, route_.CommitNumberFor(write.keys), node_->pipeline().awaited()},
+                std::move(answer));
+}
+
+void Driver::SendConfirmedAnswers() {
+  auto due = answers_.TakeDue(node_->pipeline().flushed());
+  SendTogether(due.size(), [&] {
+    for (auto& [next, verdict] : due) next(verdict);
+  });
+}
+
+void Driver::SendTogether(size_t answers, absl::FunctionRef<void()> send) {
+  options_.send_replies&& answers > 0 ? options_.send_replies(answers, send) : send();
 }
 
 // After a failed commit, it is unknown whether the disk has the group, so the node must not continue. Every
@@ -675,6 +748,8 @@ void Driver::Fail(const absl::Status& status) {
 void Driver::FailWaiters(const absl::Status& why) {
   for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
+  answers_.Close();
+  SendConfirmedAnswers();
 }
 
 void Driver::CheckDisk() {

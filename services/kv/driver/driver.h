@@ -3,7 +3,7 @@
 // one reads the data for peers that catch up.
 //
 // During a long command or commit, a StandIn may send the heartbeats. It then counts as the driver's thread
-// for PostToFailover, Outbox::SendHeartbeat and DriverOptions::on_publish.
+// for PostToFailover, Outbox::SendHeartbeat, DriverOptions::on_publish and the answers of calls.
 //
 // All public members are thread-safe unless noted, and none waits for the disk.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/any_invocable.h"
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -36,6 +37,7 @@
 #include "services/kv/core/node/time_share.h"
 #include "services/kv/core/replication/eviction_options.h"
 #include "services/kv/core/replication/node_state.h"
+#include "services/kv/core/store/key_set.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/recent_reads.h"
 #include "services/kv/core/value/key_changes.h"
@@ -46,6 +48,7 @@
 #include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
 #include "services/kv/driver/stand_in.h"
+#include "services/kv/driver/unconfirmed_answers.h"
 #include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
@@ -58,8 +61,11 @@ class RawNode;
 class Replica;
 struct Output;
 
-// Receives the result of a write. Done is called exactly once, on the driver's thread, and must not block. An
-// undoable write is only committed by then, so its client has to wait for PublishedRoute::MaySend.
+// The version of the route in which a gRPC call on keys runs at a pair. Unset in a cluster.
+using RouteVersion = std::optional<uint64_t>;
+
+// Receives the result of a write. Done is called exactly once, on the driver's thread, and must not block. A
+// Redis write is only committed by then, so its client has to wait for PublishedRoute::MaySend.
 class WriteWaiter {
  public:
   virtual ~WriteWaiter() = default;
@@ -86,7 +92,7 @@ class PeerCounts {
 };
 
 struct DriverOptions {
-  bool has_redis_port = false;       // Only then does route() track the unconfirmed keys.
+  bool has_redis_port = false;       // A hand-over then also waits for Driver::ReportDrained.
   uint64_t tick_ms = 50;             // The maximum time between two groups, unless the outbox is quiet.
   size_t queued_writes_max = 20000;  // Beyond it: RESOURCE_EXHAUSTED.
   size_t queued_tasks_max = 10000;   // Beyond it: RESOURCE_EXHAUSTED.
@@ -139,8 +145,9 @@ class Driver {
     WriteWaiter* waiter;
     absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-    bool is_long = false;  // These two as in RawNode::Write.
+    bool is_long = false;  // These three as in RawNode::Write.
     std::optional<TimeShare::Rank> read_only_rank = std::nullopt;
+    RouteVersion route_version = std::nullopt;
   };
 
   // All must outlive the driver.
@@ -158,16 +165,26 @@ class Driver {
 
   // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: the size of keys
   // and values.
-  void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter);
+  //
+  // With a route version, the write is undoable, and the waiter gets its result only once that may leave the
+  // node. It gets UNAVAILABLE instead if the route changes before the write runs (NO_PRIMARY), or before it
+  // is confirmed (PRIMARY_LOST).
+  void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter, RouteVersion route_version = {});
   // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
   // proposal is then unchanged, and the waiter is not called.
-  absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter);
+  absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter,
+                     RouteVersion route_version = {});
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.
   absl::Status OfferAll(absl::Span<QueuedWrite> writes);
   // Runs the write ahead of all undoable ones that have not run yet, unless it has to wait for its share; if
   // possible, in the present group. Has no limit. Driver's thread only: from a task, Proposal::transact, or
   // the callbacks of DriverOptions. REQUIRES: the write is undoable.
   void ProposeFirst(QueuedWrite write);
+  // Call it when a read of these keys is complete. Calls `next` with OK once its answer may leave the node,
+  // on this thread or on the driver's. Otherwise: UNAVAILABLE (NO_PRIMARY), RESOURCE_EXHAUSTED (OVERLOADED).
+  void ConfirmRead(uint64_t route_version, const KeySet& keys, absl::AnyInvocable<void(absl::Status)> next);
+  // The Redis port has closed all connections of this route version; see Route::Kind::kDrain.
+  void ReportDrained(uint64_t route_version);
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.
   void Post(Task task);
@@ -222,7 +239,8 @@ class Driver {
   RecentReads* recent_reads() const;
   // For gRPC clients.
   const PublishedData& data() const { return data_; }
-  // For Redis clients, which read the store itself.
+  // For the clients of a pair, which read the store itself.
+  const Store* committed() const { return storage_; }
   const ReadClock& read_clock() const { return read_clock_; }
   const PublishedRoute& route() const { return route_; }
   const DriverMeter& meter() const { return meter_; }
@@ -247,6 +265,10 @@ class Driver {
   struct AppliedWrite {
     WriteWaiter* waiter;
     RequestMeter::Clock::time_point began;
+    // The rest is set only for a gRPC call at a pair.
+    RouteVersion route_version = std::nullopt;
+    uint64_t bytes = 0;
+    KeySet keys = {};
   };
   struct FlushResult {
     uint64_t commit;
@@ -285,6 +307,11 @@ class Driver {
   void NoteResponsiveness();
   void Dispatch(Output output, size_t announced_key_changes);
   void SendReplies(const std::vector<Reply>& replies);
+  void HoldAnswer(const AppliedWrite& write, const absl::StatusOr<WriteResult>& result);
+  void SendConfirmedAnswers();
+  void SendTogether(size_t answers, absl::FunctionRef<void()> send);
+  void PublishRoute();
+  void ReportIfDrained();
   void Fail(const absl::Status& status);
   void FailWaiters(const absl::Status& why);
   void CheckDisk();
@@ -297,6 +324,7 @@ class Driver {
   Outbox* const outbox_;
   PublishedData data_;
   PublishedRoute route_;
+  UnconfirmedAnswers answers_{&route_};
   ReadClock read_clock_;
   std::atomic<uint64_t> responsive_until_ms_{UINT64_MAX};  // See health.
   std::atomic<bool> reports_key_events_{false};
@@ -316,6 +344,10 @@ class Driver {
   // Copies of RawNode::backlog, which counts towards the limits of the queue.
   std::atomic<size_t> deferred_writes_{0};
   std::atomic<uint64_t> deferred_bytes_{0};
+  // The gRPC writes of a pair that have left the queue, but have no answer yet. They count, too.
+  std::atomic<size_t> unanswered_writes_{0};
+  std::atomic<uint64_t> unanswered_bytes_{0};
+  std::atomic<uint64_t> port_drained_version_{0};  // See ReportDrained.
 
   // The reader has a mutex of its own, because a thread that waits for a condition slows down every unlock.
   absl::Mutex reads_mutex_;
@@ -331,6 +363,7 @@ class Driver {
   uint64_t next_keep_alive_ms_ = UINT64_MAX;
   uint64_t next_slow_disk_warning_ms_ = 0;
   uint64_t next_poll_ms_ = 0;
+  uint64_t drained_version_ = 0;  // The latest one that Failover was told.
   uint64_t next_disk_check_ms_ = 0;
   uint64_t next_disk_check_bytes_ = 0;  // Of DriverMeter::committed_bytes.
   bool is_quiet_ = false;               // The outbox was quiet at the end of the latest group.

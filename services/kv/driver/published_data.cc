@@ -67,9 +67,10 @@ class PublishedData::SharedSnapshot : public Store {
   Pointer snapshot_ ABSL_GUARDED_BY(mutex_);
 };
 
-PublishedData::PublishedData(const Replica* replica, const Store* committed)
+PublishedData::PublishedData(const Replica* replica, const Store* committed, bool needs_confirmation)
     : replica_(*replica),
       committed_(*committed),
+      needs_confirmation_(needs_confirmation),
       store_(std::make_unique<SharedSnapshot>(committed->Snapshot())) {}
 
 PublishedData::~PublishedData() = default;
@@ -85,31 +86,46 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
   latest_readiness_ = readiness;
   if (state != NodeState::kServing) state_ = state;
   uint64_t next_expiry_unix_ms = output.next_expiry_unix_ms;
-  if (!waiting_.empty() && waiting_.back().awaited == awaited) {
+  VersionVector last_writes = replica_.LastWrites();
+  const uint64_t own_counter = last_writes.At(replica_.me());
+  if (!waiting_.empty() && waiting_.back().awaited == awaited &&
+      (!needs_confirmation_ || waiting_.back().own_counter == own_counter)) {
     next_expiry_unix_ms = std::min(next_expiry_unix_ms, waiting_.back().next_expiry_unix_ms);
     waiting_.pop_back();
+    flushed_views_ = std::min(flushed_views_, waiting_.size());
   }
   waiting_.push_back({awaited, next_expiry_unix_ms, state, readiness, committed_.Snapshot(),
-                      replica_.version_vector(), replica_.LastWrites(),
-                      replica_.data_state().key_gc_watermark});
+                      replica_.version_vector(), std::move(last_writes),
+                      replica_.data_state().key_gc_watermark, own_counter, !needs_confirmation_});
+}
+
+void PublishedData::Confirm(uint64_t counter) {
+  for (View& view : waiting_) view.is_confirmed |= view.own_counter <= counter;
 }
 
 void PublishedData::Publish(uint64_t flushed) {
+  std::optional<std::pair<Readiness, NodeState>> states;
+  for (; flushed_views_ < waiting_.size() && waiting_[flushed_views_].awaited <= flushed; ++flushed_views_)
+    states = {waiting_[flushed_views_].readiness, waiting_[flushed_views_].state};
   std::optional<View> latest;
-  for (; !waiting_.empty() && waiting_.front().awaited <= flushed; waiting_.pop_front())
+  for (; flushed_views_ > 0 && waiting_.front().is_confirmed; --flushed_views_, waiting_.pop_front())
     latest = std::move(waiting_.front());
-  if (latest) Show(*std::move(latest));
+  if (latest) {
+    version_vectors_.SetGcWatermark(latest->gc_watermark);
+    store_->Replace(std::move(latest->snapshot));
+  }
+  if (states) {
+    readiness_ = states->first;
+    if (states->second == latest_state_) state_ = states->second;
+  }
+  if (latest) ShowVectors(*latest);
   uint64_t next_expiry_unix_ms = UINT64_MAX;
   for (const View& view : waiting_)
     next_expiry_unix_ms = std::min(next_expiry_unix_ms, view.next_expiry_unix_ms);
   clock_.StayBefore(next_expiry_unix_ms);
 }
 
-void PublishedData::Show(View view) {
-  version_vectors_.SetGcWatermark(view.gc_watermark);
-  store_->Replace(std::move(view.snapshot));
-  readiness_ = view.readiness;
-  if (view.state == latest_state_) state_ = view.state;
+void PublishedData::ShowVectors(const View& view) {
   version_vectors_.SetLists(replica_.floors(), replica_.data_state().dictionary.origins);
   version_vectors_.SetLastWrites(view.last_writes);
   version_vectors_.Publish(view.version_vector);

@@ -4,11 +4,16 @@
 // write that a power failure can remove, but they should not wait for the disk either. So they read a
 // snapshot, which follows the commits as their replies leave the node.
 //
+// At a pair, the snapshot of the primary also waits until the replica has its writes. Watches and sessions
+// use it, so they show nothing that a fail-over can take back. Get and Scan read the store itself there, and
+// their answers wait (unconfirmed_answers.h).
+//
 // The const functions are thread-safe. The others belong to the driver's thread.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_PUBLISHED_DATA_H_
 #define LAMPPOST_SERVICES_KV_DRIVER_PUBLISHED_DATA_H_
 
 #include <atomic>
+#include <cstddef>
 #include <cstdint>
 #include <deque>
 #include <memory>
@@ -27,8 +32,8 @@ struct Output;
 
 class PublishedData {
  public:
-  // Both must outlive this object.
-  PublishedData(const Replica* replica, const Store* committed);
+  // Both pointers must outlive this object. needs_confirmation: the node belongs to a pair.
+  PublishedData(const Replica* replica, const Store* committed, bool needs_confirmation);
   ~PublishedData();
 
   const Store* store() const;
@@ -43,7 +48,9 @@ class PublishedData {
   void BeginGroup() { clock_.BeginGroup(); }
   // Call it after the commit of each group. awaited: as CommitPipeline::awaited.
   void Add(const Output& output, NodeState state, uint64_t awaited);
-  // Shows the groups that have waited for this flush or an earlier one. Call it between groups.
+  // Confirms the groups so far in which this node has written no higher counter.
+  void Confirm(uint64_t counter);
+  // Shows the confirmed groups that have waited for this flush or an earlier one. Call it between groups.
   void Publish(uint64_t flushed);
 
  private:
@@ -58,18 +65,22 @@ class PublishedData {
     VersionVector version_vector;
     VersionVector last_writes;
     VersionVector gc_watermark;
+    uint64_t own_counter;  // The entry of this node in last_writes.
+    bool is_confirmed;
   };
 
-  void Show(View view);
+  void ShowVectors(const View& view);
 
   const Replica& replica_;
   const Store& committed_;
+  const bool needs_confirmation_;
   const std::unique_ptr<SharedSnapshot> store_;
   ReadClock clock_;
   PublishedVersionVectors version_vectors_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
   std::atomic<NodeState> state_{NodeState::kDecidingIncarnation};
-  std::deque<View> waiting_;  // At most one for each unflushed commit.
+  std::deque<View> waiting_;  // At most one for each commit that is not flushed or not confirmed.
+  size_t flushed_views_ = 0;  // The first ones of waiting_. Their state and readiness have been published.
   // As of the latest group.
   Readiness latest_readiness_ = readiness_;
   NodeState latest_state_ = state_;

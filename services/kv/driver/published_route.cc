@@ -16,6 +16,11 @@ std::optional<FailoverStatus> PublishedRoute::status() const {
   return status_;
 }
 
+std::optional<uint64_t> PublishedRoute::executing_version() const {
+  const uint64_t version = executing_version_;
+  return version == kNotExecuting ? std::nullopt : std::make_optional(version);
+}
+
 // Without unconfirmed commits, a read needs no lock.
 uint64_t PublishedRoute::CommitNumberFor(const KeySet& keys) const {
   const uint64_t latest = commit_number_;
@@ -55,11 +60,13 @@ void PublishedRoute::Confirm(uint64_t flushed, const Clearance& clearance) {
 }
 
 // MaySend reads the route version last, so an old connection never gets the clearance of a new route
-// version. A new connection begins with route(), which waits for the lock.
+// version. A new connection begins with route(), which waits for the lock, and a new call with
+// executing_version(), which changes after the lease.
 void PublishedRoute::Publish(const Route& route, uint64_t lease_ends_ms, const FailoverStatus& status) {
   absl::MutexLock lock(&mutex_);
   version_ = route.version;
   lease_ends_ms_ = lease_ends_ms;
+  executing_version_ = route.kind == Route::Kind::kExecute ? route.version : kNotExecuting;
   if (status_ != status) status_ = status;
   if (route_ == route) return;
   route_ = route;

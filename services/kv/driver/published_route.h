@@ -1,5 +1,5 @@
-// The decisions of Failover as of the latest commit, for the Redis port. Without a Failover, the node
-// executes all commands, and its output waits only for its own disk.
+// The decisions of Failover as of the latest commit, for the threads that serve clients. Without a Failover,
+// the node executes all commands, and its output waits only for its own disk.
 //
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_PUBLISHED_ROUTE_H_
@@ -27,6 +27,8 @@ class PublishedRoute {
   std::optional<FailoverStatus> status() const;
   // Of route(). On the driver's thread, it stays the same for all inputs of a group.
   uint64_t version() const { return version_; }
+  // The same if its kind is kExecute, and otherwise unset.
+  std::optional<uint64_t> executing_version() const;
   // Rises with each change of route().
   uint64_t changes() const { return changes_; }
   // The commit number for output that is complete now, and shows these keys or any; see UnconfirmedKeys.
@@ -53,12 +55,15 @@ class PublishedRoute {
   void ExtendLease(uint64_t lease_ends_ms) { lease_ends_ms_ = lease_ends_ms; }
 
  private:
+  static constexpr uint64_t kNotExecuting = UINT64_MAX;
+
   mutable absl::Mutex mutex_;
   Route route_ ABSL_GUARDED_BY(mutex_);
   std::optional<FailoverStatus> status_ ABSL_GUARDED_BY(mutex_);
   mutable absl::Mutex keys_mutex_;
   UnconfirmedKeys keys_ ABSL_GUARDED_BY(keys_mutex_);
   std::atomic<uint64_t> version_{0};
+  std::atomic<uint64_t> executing_version_{0};
   std::atomic<uint64_t> changes_{0};
   std::atomic<uint64_t> commit_number_{0};
   std::atomic<uint64_t> confirmed_{0};

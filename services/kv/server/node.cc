@@ -214,10 +214,7 @@ void SetRequestLimits(const Settings& settings, ServerOptions* options) {
   const uint64_t bytes = value_bytes + Limits().batch_bytes_max;
   options->message_bytes_max = static_cast<int>(std::max(kMessageBytesMin, bytes));
   options->http_body_bytes_max = std::max<size_t>(options->http_body_bytes_max, bytes / 3 * 4);  // Base64.
-  // gRPC starts all calls that a connection has sent before it reads the next connection. With 1000 calls on
-  // each of 50 connections, the heartbeats would be so late that the primary is deposed.
-  constexpr int kStreamsWithFailoverMax = 100;
-  if (settings.failover) options->streams_per_connection_max = kStreamsWithFailoverMax;
+  if (settings.failover) options->streams_per_connection_max = kPairCallsPerConnection;
 }
 
 // On Linux, a directory in memory that every process can use.
@@ -423,6 +420,7 @@ absl::Status Node::Open() {
   driver_options.on_publish = [this] {
     if (redis_server_ != nullptr) redis_server_->OnPublish();
     node_context_->set_incarnation(replica_->me().incarnation);
+    FollowRoute();
     UpdateHealth();
     ReportAlive();
   };
@@ -453,7 +451,7 @@ absl::Status Node::Serve() {
   kv_service_ = std::make_unique<KvServiceImpl>(
       limits, bulk_limits, node_context_.get(), driver_->data().store(),
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
-  driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
+  driver_->SetVersionVectorListener([this] { kv_service_->WakeWatches(); });
   heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), replica_, faults_.get());
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(),
@@ -471,8 +469,10 @@ absl::Status Node::Serve() {
   traces.logs_events = LogEnabled(LogLevel::kDebug);
   traces_ = std::make_unique<TraceCalls>(std::move(traces), node_context_.get());
   const auto peer_credentials = tls_ == nullptr ? nullptr : tls_->NewPeerCredentials();
+  // At a pair, the published data can be old for as long as the node may not serve.
+  const Store* const inspected = failover_ == nullptr ? driver_->data().store() : storage_.get();
   admin_service_ = std::make_unique<AdminServiceImpl>(MemberAdminOptions{settings_.cluster, peer_credentials},
-                                                      limits, node_context_.get(), driver_->data().store(),
+                                                      limits, node_context_.get(), inspected,
                                                       snapshot_calls_.get(), faults_.get(), traces_.get());
   links_ = std::make_unique<PeerLinks>(node_context_.get(), peer_credentials);
   if (settings_.witness)
@@ -507,6 +507,7 @@ absl::Status Node::Serve() {
     node_context_->sessions()->Drain();
     driver_->Post([](Replica* replica) { replica->EndReplicaWaits(); });
     kv_service_->Drain();
+    if (Proxy* const proxy = node_context_->proxy()) proxy->Drain();
     replication_service_->Drain();
     snapshot_calls_->Drain();
     traces_->Drain();
@@ -607,10 +608,8 @@ void Node::Drain() {
   metrics_server_.reset();
   if (scrubber_) scrubber_->Stop();
   // The driver stops last, because calls in progress need it.
-  if (redis_server_) {
-    redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
-    DeliverOwnWrites();
-  }
+  if (redis_server_) redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
+  if (failover_) DeliverOwnWrites();
   if (server_) server_->Drain(static_cast<int64_t>(settings_.drain_ms));
   // Links may be open even if the server never started.
   if (links_) {
@@ -701,6 +700,17 @@ void Node::Poll(uint64_t now_ms) {
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
+}
+
+// The proxy sends the tokens of clients, so its connections accept only the peer's certificate.
+void Node::FollowRoute() {
+  const uint64_t changes = driver_->route().changes();
+  if (failover_ == nullptr || std::exchange(followed_route_changes_, changes) == changes) return;
+  const Route route = driver_->route().route();
+  const bool needs_credentials = tls_ != nullptr && route.kind == Route::Kind::kTunnel;
+  node_context_->proxy()->Follow(
+      route, links_->LinkToPeer(needs_credentials ? tls_->NewPeerCredentials(route.peer_id) : nullptr));
+  kv_service_->WakeWatches();
 }
 
 // Also runs during a long command, which must not look like a hang to systemd's watchdog.

@@ -136,6 +136,7 @@ class Node : private Outbox {
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
   void ReportAlive();
+  void FollowRoute();
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
   absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;
@@ -182,6 +183,7 @@ class Node : private Outbox {
   LagWatch lag_watch_;
   std::optional<ActivityLog> activity_;  // Set before the driver starts.
   uint64_t next_alive_ms_ = 0;
+  uint64_t followed_route_changes_ = 0;
   uint64_t next_observation_ms_ = 0;
   std::string redis_detail_;  // At the latest observation, in the mode independent.
   // The addresses of the latest call of WritePeerFile.

@@ -13,8 +13,8 @@
 //
 // While a loss is pending (loss.h), the node neither stands for election nor takes a replica.
 //
-// RawNode runs this state machine in the groups of the replica. A Redis command may run only while the route
-// version of its connection is that of the published route. Its proposal must be `is_undoable`.
+// RawNode runs this state machine in the groups of the replica. A client's command or call may run only in
+// the version of the route in which it was admitted. Its proposal must be `is_undoable`.
 //
 // Pure; not thread-safe. Times are milliseconds of a monotonic clock that is above 0.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_H_
@@ -52,7 +52,7 @@ class Failover {
   void Receive(Heartbeat heartbeat);
   // REQUIRES: the node has a witness.
   void Receive(WitnessAnswer answer) { witness_->Receive(std::move(answer)); }
-  // The Redis port has closed all connections of this route version; see Route::Kind::kDrain.
+  // All clients of this route version have their replies; see Route::Kind::kDrain.
   void Drained(uint64_t route_version);
   // Asks this node, the primary, to hand over. status() shows the result. Succeeds without an effect if the
   // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
@@ -87,12 +87,18 @@ class Failover {
   uint64_t NextTimeoutMs() const;
 
   const FailoverOptions& options() const { return options_; }
-  // A number above the counters of all writes of this node that Redis clients can see. Never falls within a
+  // A number above the counters of all writes of this node that clients can see. Never falls within a
   // route version.
   uint64_t position() const { return primary() == nullptr ? 0 : primary()->in_sync_set.position(); }
   Clearance clearance() const;
   // Whether a write whose request id this node does not know can have had no lasting effect at the peer.
   bool KnowsAllRequests(uint64_t now_ms) const;
+  // The counter up to which this node's present writes survive a fail-over. UINT64_MAX unless it is the
+  // primary, because it then shows nothing to clients.
+  uint64_t confirmed_counter() const {
+    if (primary() == nullptr) return UINT64_MAX;
+    return MayServe() ? primary()->in_sync_set.confirmed_counter() : 0;
+  }
   const Route& route() const { return route_; }
   const FailoverStatus& status() const { return report_.status(); }
   const ElectionState& state() const { return state_; }

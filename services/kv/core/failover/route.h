@@ -1,4 +1,4 @@
-// What Failover tells the Redis port and the operator.
+// What Failover tells the clients' ports and the operator.
 //
 // Plain values.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_ROUTE_H_
@@ -9,9 +9,13 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+
 namespace lamppost::kv {
 
-// What the Redis port does with its connections.
+// What the Redis port does with its connections. A gRPC call on keys runs with kExecute, is passed on with
+// kTunnel, and otherwise fails with NoPrimary.
 struct Route {
   enum class Kind : uint8_t {
     kWait,     // There is no primary. New connections wait unread.
@@ -37,6 +41,11 @@ struct Route {
 
   friend bool operator==(const Route&, const Route&) = default;
 };
+
+// UNAVAILABLE (NO_PRIMARY) with a retry delay: the call has had no effect.
+absl::Status NoPrimary(absl::string_view why);
+// UNAVAILABLE (PRIMARY_LOST): the outcome of the call is unknown.
+absl::Status PrimaryLost(absl::string_view why);
 
 // Which output of a primary may leave; see UnconfirmedKeys.
 struct Clearance {

@@ -11,7 +11,7 @@
 namespace lamppost::kv {
 namespace {
 
-// After this time, a group takes no further Redis write, so that slow ones do not delay all replies.
+// After this time, a group takes no further undoable write, so that slow ones do not delay all replies.
 constexpr uint64_t kGroupMs = 100;
 constexpr uint64_t kLongWriteWaitMs = 1000;
 constexpr uint64_t kShortFlushMs = 5;
@@ -63,7 +63,7 @@ void RawNode::Begin(uint64_t unix_us) {
   AnnounceKeyChanges();
 }
 
-// Whether a Redis command would run in this group.
+// Whether a client's write would run in this group.
 bool RawNode::Serves() const {
   if (failover_ != nullptr) return failover_->route().kind == Route::Kind::kExecute;
   return state_ == NodeState::kServing || state_ == NodeState::kDiskFull;
@@ -75,11 +75,11 @@ void RawNode::Apply(absl::FunctionRef<void(Replica*)> input) {
   RunReadOnly();
 }
 
-// | the write        | waits while                                                                     |
-// | of a gRPC client | IsOverloaded, or an earlier such write waits                                    |
-// | of Redis         | MustDefer, or any write waits                                                   |
-// | long, of Redis   | the group has other Redis writes; for up to a second, while any are unconfirmed |
-// | read-only        | its kind has used up its share of the time                                      |
+// | the write    | waits while                                                                        |
+// | not undoable | IsOverloaded, or an earlier such write waits                                       |
+// | undoable     | MustDefer, or any write waits                                                      |
+// | long         | the group has other undoable writes; for up to a second, while any are unconfirmed |
+// | read-only    | its kind has used up its share of the time                                         |
 void RawNode::Propose(Write write) {
   const bool is_undoable = write.proposal.is_undoable;
   if (write.read_only_rank) {
@@ -109,7 +109,7 @@ bool RawNode::MustDefer() const {
   return IsOverloaded() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
 }
 
-// Writes over gRPC and those of the peer may keep some commit unconfirmed all the time, hence the limit.
+// Evictions and the writes of the peer may keep some commit unconfirmed all the time, hence the limit.
 bool RawNode::MayRunFirstWaiting() const {
   if (waiting_.empty() || MustDefer()) return false;
   if (!waiting_.front().is_long) return true;
@@ -134,6 +134,10 @@ void RawNode::RunWaitingWrites() {
 }
 
 void RawNode::Run(Write write) {
+  if (write.route_version && (!Serves() || *write.route_version != failover_->route().version)) {
+    rejected_.push_back({write.proposal.id, NoPrimary("the primary is changing"), /*is_undoable=*/true});
+    return;
+  }
   if (write.proposal.is_undoable) ++undoable_writes_;
   if (write.proposal.may_have_run_elsewhere)
     write.proposal.may_have_run_elsewhere = failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
@@ -168,6 +172,7 @@ Output* RawNode::Stage() {
     is_deciding_ = false;
   }
   output_ = replica_->TakeOutput();
+  for (Reply& reply : std::exchange(rejected_, {})) output_.replies.push_back(std::move(reply));
   if (has_decided_) failover_->WriteTo(&output_);
   JudgeState();
   return &output_;

@@ -51,7 +51,7 @@ class RawNode {
  public:
   struct Host {
     std::function<uint64_t()> now_us;  // A monotonic clock that is above 0.
-    // Whether a reply of the Redis port may wait for a commit; see UnconfirmedKeys. Empty: never.
+    // Whether a reply to a client of a pair may wait for a commit; see UnconfirmedKeys. Empty: never.
     std::function<bool()> has_unconfirmed = nullptr;
     // Gets the new entries of Output::key_changes after each input, so it sees each change before the next
     // write runs. May call ProposeFirst. May be empty.
@@ -65,6 +65,9 @@ class RawNode {
     bool is_long = false;  // It runs only once it would not hold up earlier writes, or after a second.
     // Set if its user may not write. Such transactions have a TimeShare, and run in the order of their ranks.
     std::optional<TimeShare::Rank> read_only_rank = std::nullopt;
+    // Set for a gRPC call at a pair. Unless the node still executes in this version of its route when it is
+    // the write's turn, the write has no effect, and fails with UNAVAILABLE (NO_PRIMARY).
+    std::optional<uint64_t> route_version = std::nullopt;
   };
   struct Backlog {
     size_t writes = 0;
@@ -131,7 +134,7 @@ class RawNode {
   absl::Status CommitAndFlush();
   bool IsInGroup() const { return is_in_group_; }
   bool IsGroupFull() const { return replica_->written_bytes() > full_at_bytes_; }
-  // Whether the next Redis write would have to wait for a later group.
+  // Whether the next undoable write would have to wait for a later group.
   bool MustDefer() const;
 
   // At any time.
@@ -165,8 +168,7 @@ class RawNode {
   // As of the latest Stage.
   NodeState state() const { return state_; }
   bool is_disk_full() const { return is_disk_full_; }
-  // The waiting writes that are not undoable. The others are bounded, because each Redis session has one
-  // batch.
+  // The waiting writes that are not undoable. The host bounds the others until they are confirmed.
   const Backlog& backlog() const { return backlog_; }
 
  private:
@@ -205,7 +207,8 @@ class RawNode {
   uint64_t full_at_bytes_ = 0;
   size_t undoable_writes_ = 0;
   size_t announced_key_changes_ = 0;
-  bool is_deciding_ = false;  // Within Failover::Step.
+  std::vector<Reply> rejected_;  // See Write::route_version.
+  bool is_deciding_ = false;     // Within Failover::Step.
   bool has_decided_ = false;
   Output output_;
 };

@@ -10,7 +10,6 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/host.h"
 #include "services/common/log.h"
-#include "services/kv/core/failover/failover.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -188,14 +187,10 @@ void Port::RemoveSession() {
   ReportIfDrained();
 }
 
-// If the driver refuses the report, the hand-over goes on after FailoverOptions::drain_ms.
 void Port::ReportIfDrained() {
   if (route_.kind != Route::Kind::kDrain || sessions_ > 0 || drained_version_ == route_.version) return;
   drained_version_ = route_.version;
-  const auto report = [route_version = route_.version](Failover* failover) {
-    failover->Drained(route_version);
-  };
-  hub_.options.driver->PostToFailover(report).IgnoreError();
+  hub_.options.driver->ReportDrained(route_.version);
 }
 
 void Port::Tick() {

@@ -78,7 +78,11 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
                                      "; the sequence must increase by 1"));
   }
   last_sequence_ = sequence;
+  const absl::StatusOr<RouteVersion> route_version = node_context_->CheckPrimary(Need::kKeys);
+  if (!route_version.ok()) return route_version.status();
+  if (!route_version_) route_version_ = *route_version;
   Slot slot;
+  slot.route_version = route_version_;
   slot.sequence = sequence;
   slot.bytes = request_.ByteSizeLong();
   // A batch has the same fields as a Write.
@@ -147,7 +151,8 @@ void BulkStream::OfferHeld() {
   while (held_ > 0 && !alarm_set_) {
     Slot& slot = slots_[slots_.size() - held_];
     auto waiter = std::make_unique<Waiter>(shared_from_this(), slot.number);
-    const absl::Status refusal = node_context_->driver()->Offer(&*slot.proposal, slot.bytes, waiter.get());
+    const absl::Status refusal =
+        node_context_->driver()->Offer(&*slot.proposal, slot.bytes, waiter.get(), slot.route_version);
     if (refusal.ok()) {
       waiter.release();  // It deletes itself.
       slot.proposal.reset();

@@ -73,7 +73,8 @@ class BulkBudget {
 //
 // An overloaded driver rejects the first batch that does not fit. The stream then holds that batch and the
 // following ones, and soon offers them again. Any other error ends the call, after the earlier batches have
-// been answered.
+// been answered. At a pair, all batches run in the version of the route of the first one. So no batch
+// overtakes one that a change of the primary has refused.
 //
 // Thread-safe: called by the threads of gRPC, the driver and the alarm.
 class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
@@ -102,7 +103,8 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
     uint64_t number = 0;  // Position in the stream, from 0.
     uint64_t sequence = 0;
     uint64_t bytes = 0;
-    VersionVector session;             // Of the request.
+    VersionVector session;  // Of the request.
+    RouteVersion route_version;
     std::optional<Proposal> proposal;  // Set until the driver accepts it.
     std::optional<WriteResult> result;
   };
@@ -142,6 +144,7 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
   grpc::ByteBuffer out_;                   // The message of the write in progress.
   v1::BulkWriteRequest request_;           // The latest batch that was read.
   std::optional<uint64_t> last_sequence_;
+  RouteVersion route_version_;
 
   absl::Mutex mutex_;
   std::deque<Slot> slots_ ABSL_GUARDED_BY(mutex_);  // With ascending numbers.

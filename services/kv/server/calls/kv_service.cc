@@ -45,7 +45,7 @@ size_t ReadThreads() {
 // Any of these may have changed while the call waited.
 template <typename Call>
 absl::Status CheckAgain(const NodeContext& node_context, const Call& call) {
-  const absl::Status status = node_context.CheckReadable(NeedOf(call.request()));
+  const absl::Status status = CheckReads(node_context, call.request());
   return status.ok() ? call.CheckReader() : status;
 }
 
@@ -103,7 +103,9 @@ KvServiceImpl::KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeC
                              const Store* store, StatusFn status)
     : limits_(limits),
       node_context_(node_context),
-      store_(store),
+      store_(node_context->driver()->has_failover() ? node_context->driver()->committed() : store),
+      clock_(node_context->driver()->has_failover() ? node_context->driver()->read_clock()
+                                                    : node_context->driver()->data().clock()),
       status_(std::move(status)),
       bulks_(limits, node_context, bulk_limits),
       watches_(node_context, store, &reads_),
@@ -146,9 +148,36 @@ ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Byte
                                                           Right::kWrite);
 }
 
+grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* KvServiceImpl::BulkWrite(Context* context) {
+  if (!node_context_->PassesOn(*context)) return bulks_.BulkWrite(context);
+  return node_context_->proxy()->PassOn(v1::BulkWriteRequest::descriptor(), context);
+}
+
+grpc::ServerWriteReactor<grpc::ByteBuffer>* KvServiceImpl::Watch(Context* context, const Bytes* in) {
+  if (!node_context_->PassesOn(*context)) return watches_.Watch(context, in);
+  return node_context_->proxy()->PassOn(v1::WatchRequest::descriptor(), context, *in);
+}
+
+// An error such as WRONG_TYPE shows the key, too.
+template <typename Call, typename Read>
+void KvServiceImpl::AnswerKeys(std::unique_ptr<Call> call, const KeySet& keys, const Read& read) {
+  const absl::StatusOr<RouteVersion> route_version = node_context_->CheckPrimary(NeedOf(call->request()));
+  if (!route_version.ok()) return Call::Fail(std::move(call), route_version.status());
+  if (!*route_version) return AnswerRead(node_context_, std::move(call), read);
+  const absl::Status result = RunRead(node_context_, call.get(), read);
+  if (result.ok()) call->Serialize();
+  node_context_->driver()->ConfirmRead(
+      **route_version, keys, [call = std::move(call), result](absl::Status status) mutable {
+        status.Update(result);
+        status.ok() ? Call::Answer(std::move(call)) : Call::Fail(std::move(call), status);
+      });
+}
+
 template <typename Request, typename Response, typename Then>
 ServerUnaryReactor* KvServiceImpl::BeginRead(Context* context, const Bytes* in, Bytes* out, Then then) {
   using Call = RawCall<Request, Response>;
+  if (node_context_->PassesOn(*context))
+    return node_context_->proxy()->PassOn(Request::descriptor(), context, *in, out);
   const auto admit = [this, then](std::unique_ptr<Call> call) {
     AdmitCall(node_context_, std::move(call), AfterSession<Call>(node_context_, then),
               ReadCounter<HighestCounter>());
@@ -179,10 +208,9 @@ void KvServiceImpl::RunGet(std::unique_ptr<GetCall> call) {
   const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
     const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     ReadSession session(node_context_->driver()->published());
-    absl::Status status =
-        ReadKey(*store_, node_context_->driver()->data().clock(), request, &session, response);
+    absl::Status status = ReadKey(*store_, clock_, request, &session, response);
     if (RecentReads* const reads = node_context_->driver()->recent_reads())
-      reads->Note(HashOfKey(request.key()), node_context_->driver()->data().clock().UnixMs());
+      reads->Note(HashOfKey(request.key()), clock_.UnixMs());
     const RequestMeter::Clock::duration spent = RequestMeter::Clock::now() - began;
     if (spent >= kSlowGet) {
       const auto until = began + kQueueTimeFactor * spent;
@@ -190,7 +218,9 @@ void KvServiceImpl::RunGet(std::unique_ptr<GetCall> call) {
     }
     return status;
   };
-  AnswerRead(node_context_, std::move(call), read);
+  KeySet keys;
+  keys.Add(call->request().key());
+  AnswerKeys(std::move(call), keys, read);
 }
 
 ServerUnaryReactor* KvServiceImpl::Scan(Context* context, const Bytes* in, Bytes* out) {
@@ -206,9 +236,11 @@ void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
     return ScanCall::Fail(std::move(call), status);
   const auto read = [this](const v1::ScanRequest& request, v1::ScanResponse* response) {
     ReadSession session(node_context_->driver()->published());
-    return ScanPage(node_context_->driver()->data().clock().Snapshot(*store_), request, &session, response);
+    return ScanPage(clock_.Snapshot(*store_), request, &session, response);
   };
-  AnswerRead(node_context_, std::move(call), read);
+  KeySet keys;
+  keys.AddAll();
+  AnswerKeys(std::move(call), keys, read);
 }
 
 // Only a collection needs a snapshot, which costs more than the second read of its header.

@@ -1,5 +1,7 @@
-// Implements KvService with gRPC's callback API. Writes go to the driver. A reader gets little of gRPC's
-// threads and of the driver, because all costly work waits in a CallQueue:
+// Implements KvService with gRPC's callback API. Writes go to the driver. At a pair, calls on keys run only
+// at the primary, and the replica leaves them to its Proxy.
+//
+// A reader gets little of gRPC's threads and of the driver, because all costly work waits in a CallQueue:
 //
 // | work                                      | queue     |
 // | a page of a Scan                          | scans_    |
@@ -60,7 +62,7 @@ class KvServiceImpl : public RawKvService {
   static constexpr size_t kQueuedScansMax = 1000;
   static constexpr size_t kQueuedCallsMax = 10'000;
 
-  // All must outlive the service.
+  // All must outlive the service. store: that of PublishedData.
   KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context, const Store* store,
                 StatusFn status);
 
@@ -74,18 +76,14 @@ class KvServiceImpl : public RawKvService {
   grpc::ServerUnaryReactor* Scan(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Write(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Status(Context* context, const Bytes* in, Bytes* out) override;
-  grpc::ServerBidiReactor<Bytes, Bytes>* BulkWrite(Context* context) override {
-    return bulks_.BulkWrite(context);
-  }
-  grpc::ServerWriteReactor<Bytes>* Watch(Context* context, const Bytes* in) override {
-    return watches_.Watch(context, in);
-  }
+  grpc::ServerBidiReactor<Bytes, Bytes>* BulkWrite(Context* context) override;
+  grpc::ServerWriteReactor<Bytes>* Watch(Context* context, const Bytes* in) override;
 
   size_t watches() const { return watches_.watches(); }
   const BulkBudget& bulk_budget() const { return bulks_.budget(); }
 
-  // Call it when the published version vectors have changed.
-  void VersionVectorChanged() { watches_.VersionVectorChanged(); }
+  // Call it when the published version vectors or the route have changed.
+  void WakeWatches() { watches_.VersionVectorChanged(); }
   // Ends all bulk writes and watches, which would otherwise run for ever.
   void Drain() {
     bulks_.Drain();
@@ -100,13 +98,17 @@ class KvServiceImpl : public RawKvService {
   // As AwaitSession, for a user who may only read.
   template <typename Request, typename Response, typename Then>
   grpc::ServerUnaryReactor* BeginRead(Context* context, const Bytes* in, Bytes* out, Then then);
+  // As AnswerRead. At a pair, the answer waits until it may leave the primary.
+  template <typename Call, typename Read>
+  void AnswerKeys(std::unique_ptr<Call> call, const KeySet& keys, const Read& read);
   void RunGet(std::unique_ptr<GetCall> call);
   void RunScan(std::unique_ptr<ScanCall> call);
   void RunStatus(std::unique_ptr<StatusCall> call);
 
   const Limits limits_;
   NodeContext* const node_context_;
-  const Store* const store_;
+  const Store* const store_;  // These two for Get and Scan.
+  const ReadClock& clock_;
   const StatusFn status_;
   BulkService bulks_;
   WatchService watches_;
@@ -139,11 +141,21 @@ inline Need NeedOf(const v1::ScanRequest& request) {
   return request.keys_only() || request.count_only() ? Need::kKeys : Need::kValues;
 }
 
+// Returns OK if the node may read keys for this request now.
+template <typename Request>
+absl::Status CheckReads(const NodeContext& node_context, const Request& request) {
+  constexpr bool kInspectsNode =
+      std::is_same_v<Request, v1::ExplainRequest> || std::is_same_v<Request, v1::ListConflictsRequest>;
+  const absl::Status status =
+      kInspectsNode ? absl::OkStatus() : node_context.CheckPrimary(NeedOf(request)).status();
+  return status.ok() ? node_context.CheckReadable(NeedOf(request)) : status;
+}
+
 // Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended. A
 // node that is not ready does not wait, so that the client moves on.
 template <typename Call, typename Then>
 void WaitForSession(NodeContext* node_context, VersionVector session, std::unique_ptr<Call> call, Then then) {
-  if (absl::Status status = node_context->CheckReadable(NeedOf(call->request())); !status.ok())
+  if (absl::Status status = CheckReads(*node_context, call->request()); !status.ok())
     return then(std::move(call), status);
   const absl::Time deadline = absl::FromChrono(call->deadline());
   // std::function must be copyable, so the call travels as a raw pointer.
@@ -158,7 +170,7 @@ void WaitForSession(NodeContext* node_context, VersionVector session, std::uniqu
 template <typename Call, typename Then>
 auto AfterSession(NodeContext* node_context, Then then) {
   const auto proceed = [node_context, then](std::unique_ptr<Call> call, absl::Status status) {
-    if (status.ok()) status = node_context->CheckReadable(NeedOf(call->request()));
+    if (status.ok()) status = CheckReads(*node_context, call->request());
     if (status.ok()) status = call->CheckReader();
     if (!status.ok()) return Call::Fail(std::move(call), status);
     then(std::move(call));
@@ -181,15 +193,20 @@ grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::Callback
                                       ReadCounter<HighestCounter>());
 }
 
-// Answers a RawCall with the result of absl::Status read(const Request&, Response*).
+// Fills in the response of a RawCall with absl::Status read(const Request&, Response*).
+template <typename Call, typename Read>
+absl::Status RunRead(NodeContext* node_context, Call* call, const Read& read) {
+  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+  const absl::Status status = read(call->request(), call->response());
+  node_context->driver()->requests()->RecordSince(began);
+  return status.ok() ? call->CheckRoom() : status;
+}
+
+// RunRead, followed by the answer or the error.
 template <typename Call, typename Read>
 void AnswerRead(NodeContext* node_context, std::unique_ptr<Call> call, const Read& read) {
-  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-  absl::Status status = read(call->request(), call->response());
-  node_context->driver()->requests()->RecordSince(began);
-  if (status.ok()) status = call->CheckRoom();
-  if (!status.ok()) return Call::Fail(std::move(call), status);
-  Call::Answer(std::move(call));
+  const absl::Status status = RunRead(node_context, call.get(), read);
+  status.ok() ? Call::Answer(std::move(call)) : Call::Fail(std::move(call), status);
 }
 
 // AwaitSession, followed by AnswerRead.
@@ -232,7 +249,7 @@ inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictRespon
   response->set_has_more(result.has_more);
 }
 
-// Answers a call when the driver has applied its write. Deletes itself then.
+// Answers a call when the driver has the result of its write. Deletes itself then.
 template <typename Call>
 class WriteCall : public WriteWaiter {
  public:
@@ -286,13 +303,17 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
                                       grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                       grpc::ByteBuffer* out, security::Right right) {
   using Call = RawCall<Request, Response>;
+  if (node_context->PassesOn(*context))
+    return node_context->proxy()->PassOn(Request::descriptor(), context, *in, out);
   const auto propose = [node_context](std::unique_ptr<Call> call, Proposal proposal) {
+    const absl::StatusOr<RouteVersion> route_version = node_context->CheckPrimary(Need::kKeys);
+    if (!route_version.ok()) return Call::Fail(std::move(call), route_version.status());
     if (absl::Status status = node_context->CheckWritableAfter(proposal.session); !status.ok())
       return Call::Fail(std::move(call), status);
     const uint64_t bytes = call->request().ByteSizeLong();
     auto* const waiter =
         new WriteCall<Call>(std::move(call), proposal.session, node_context->driver()->published());
-    node_context->driver()->Propose(std::move(proposal), bytes, waiter);
+    node_context->driver()->Propose(std::move(proposal), bytes, waiter, *route_version);
   };
   const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
     constexpr size_t kWaitingBytesMax = 16 << 10;

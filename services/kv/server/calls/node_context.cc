@@ -10,6 +10,17 @@
 
 namespace lamppost::kv {
 
+absl::StatusOr<RouteVersion> NodeContext::CheckPrimary(Need need) const {
+  if (proxy_ == nullptr) return RouteVersion();
+  const RouteVersion version = driver_->route().executing_version();
+  if (!version) {
+    const bool refuses = driver_->route().route().kind == Route::Kind::kRefuse;
+    return NoPrimary(refuses ? driver_->route().status()->detail : "it is waiting for a primary");
+  }
+  if (absl::Status status = CheckState(driver_->state(), need); !status.ok()) return status;
+  return version;
+}
+
 absl::Status NodeContext::CheckWritableAfter(const VersionVector& session) const {
   constexpr int kRetryMs = 100;
   if (HasReached(session.Max())) return absl::OkStatus();

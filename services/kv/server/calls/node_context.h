@@ -18,6 +18,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 #include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
@@ -36,7 +37,8 @@ class NodeContext : public CallContext {
                     }),
         own_id_(std::move(node_id)),
         driver_(driver),
-        sessions_(driver->published()) {}
+        sessions_(driver->published()),
+        proxy_(driver->has_failover() ? std::make_unique<Proxy>(this) : nullptr) {}
 
   const std::string& node_id() const { return own_id_; }
   Driver* driver() const { return driver_; }
@@ -46,6 +48,15 @@ class NodeContext : public CallContext {
     const NodeState state = driver_->state();
     return state == NodeState::kDiskFullAndBehind ? CheckState(state, need)
                                                   : CheckReady(driver_->readiness());
+  }
+  // At a pair, returns the version of the route if this node is the primary, and its state meets the need.
+  // Otherwise UNAVAILABLE (NO_PRIMARY), or an error of CheckState. In a cluster, every node runs calls.
+  absl::StatusOr<RouteVersion> CheckPrimary(Need need) const;
+  // Null in a cluster.
+  Proxy* proxy() const { return proxy_.get(); }
+  // Whether a call on keys belongs to the proxy.
+  bool PassesOn(const grpc::CallbackServerContext& context) const {
+    return proxy_ != nullptr && !proxy_->RunsHere(context);
   }
   // Returns OK if a new write gets a higher timestamp than all writes of the session. Admit ensures this
   // unless the session LeadsTooFar; then UNAVAILABLE (SESSION_AHEAD) until a member has raised the clock.
@@ -67,6 +78,7 @@ class NodeContext : public CallContext {
   const std::string own_id_;
   Driver* const driver_;
   SessionGate sessions_;
+  const std::unique_ptr<Proxy> proxy_;
   Ingress* ingress_ = nullptr;
   bool may_be_witness_ = false;
 };

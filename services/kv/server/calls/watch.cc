@@ -188,6 +188,10 @@ constexpr uint64_t kCheckIntervalMaxMs = 250;
 // After this time, such a watch leaves the memory of its search to the others.
 constexpr uint64_t kUnreadSearchMaxMs = 5000;
 
+absl::Status CheckSource(const WatchSpec& spec) {
+  return spec.check_source ? spec.check_source() : absl::OkStatus();
+}
+
 ChangeFeedOptions FeedOptionsFor(const WatchSpec& spec, ChangeFeedOptions options) {
   options.complete = [wants_values = spec.content == WatchSpec::Content::kKeysAndValues](
                          const StoreReader& snapshot, uint64_t chunk_bytes, KeyedVersion* entry) {
@@ -313,6 +317,7 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
 }
 
 void WatchPump::Send(Watch* watch, std::vector<KeyedVersion> versions, const View& view, uint64_t now_ms) {
+  if (absl::Status status = CheckSource(watch->spec); !status.ok()) return watch->stream->End(status);
   std::erase_if(versions, [&](const KeyedVersion& entry) { return watch->emptied.IsRepetition(entry); });
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
   watch->stream->Send(WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content));
@@ -360,7 +365,8 @@ absl::StatusOr<std::vector<KeyedVersion>> WatchPump::NextOf(ChangeFeed* feed) {
 }
 
 WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_ms) {
-  if (is_draining_) watch->stream->End(ShuttingDown());
+  const absl::Status end = is_draining_ ? ShuttingDown() : CheckSource(watch->spec);
+  if (!end.ok()) watch->stream->End(end);
   if (!watch->stream->IsReady()) return ServeUnready(watch, now_ms);
   if (watch->feed == nullptr) {
     if (now_ms >= watch->message_due_ms) Send(watch, {}, view, now_ms);
@@ -500,7 +506,22 @@ void WatchService::Admit(const grpc::ByteBuffer& bytes, absl::Time deadline,
       refuse);
 }
 
+// At a pair, PublishedData has only confirmed writes while the node is the primary, and once its replica has
+// the data from before the election. A watch begins after that, and ends with that version of the route.
 void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream) {
+  const absl::StatusOr<RouteVersion> route_version = node_context_->CheckPrimary(Need::kValues);
+  if (!route_version.ok()) return stream->End(route_version.status());
+  if (!*route_version) return AwaitSession(std::move(spec), deadline, std::move(stream));
+  spec.check_source = [route = &node_context_->driver()->route(), version = **route_version] {
+    return route->version() == version ? absl::OkStatus() : NoPrimary("it is no longer the primary");
+  };
+  node_context_->driver()->ConfirmRead(
+      **route_version, KeySet(), [this, spec, deadline, stream](const absl::Status& status) {
+        status.ok() ? AwaitSession(spec, deadline, stream) : stream->End(status);
+      });
+}
+
+void WatchService::AwaitSession(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream) {
   if (absl::Status status = node_context_->CheckReadable(); !status.ok()) return stream->End(status);
   const VersionVector session = spec.from ? *spec.from : VersionVector();
   const auto next = [this, spec = std::move(spec), stream](const absl::Status& status) {

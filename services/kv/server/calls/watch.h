@@ -104,6 +104,8 @@ struct WatchSpec {
   std::optional<VersionVector> from;  // The session. Unset: only new changes are reported.
   uint64_t progress_interval_ms = kProgressIntervalDefaultMs;
   Content content = Content::kKeysAndValues;
+  // If set, the watch ends once it returns an error. The pump calls it after reading each message's data.
+  std::function<absl::Status()> check_source = nullptr;
 };
 
 // Checks a request. INVALID_ARGUMENT: WATCH_SCOPE_INVALID, PROGRESS_INTERVAL_INVALID, SESSION_INVALID, and
@@ -259,6 +261,7 @@ class WatchService {
  private:
   void Admit(const grpc::ByteBuffer& bytes, absl::Time deadline, const std::shared_ptr<WatchStream>& stream);
   void Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream);
+  void AwaitSession(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream);
 
   NodeContext* const node_context_;
   CallQueue* const queue_;

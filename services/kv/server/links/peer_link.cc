@@ -1,6 +1,7 @@
 #include "services/kv/server/links/peer_link.h"
 
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <optional>
 #include <utility>
@@ -26,7 +27,8 @@ constexpr char kSyncMethod[] = "/lamppost.kv.v1.ReplicationService/Sync";
 
 std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials,
-                                           uint64_t backoff_max_ms) {
+                                           uint64_t backoff_max_ms,
+                                           int response_bytes_max = kAnswerBytesMax) {
   grpc::ChannelArguments arguments;
   arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
@@ -44,7 +46,7 @@ std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std:
   arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   // Uses a connection of its own instead of sharing one with other channels to the same peer.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  arguments.SetMaxReceiveMessageSize(kAnswerBytesMax);
+  arguments.SetMaxReceiveMessageSize(response_bytes_max);
   return grpc::CreateCustomChannel(
       target, credentials == nullptr ? grpc::InsecureChannelCredentials() : credentials, arguments);
 }
@@ -90,7 +92,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
 
   void Cancel() { context_.TryCancel(); }
 
-  // Driver thread only.
+  // They change on the driver's thread.
   bool connected() const { return connected_; }
   bool ended() const { return ended_; }
   // Whether it has ended because one node rejects the certificate of the other.
@@ -243,9 +245,9 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   absl::Status abort_reason_;                    // OK unless this node has cancelled the call.
   std::shared_ptr<OutboundStream> self_;
   grpc::ByteBuffer response_;  // The message of the read in progress.
-  bool connected_ = false;     // Driver thread only.
   bool was_denied_ = false;    // Driver thread only.
-  bool ended_ = false;         // Driver thread only.
+  std::atomic<bool> connected_{false};
+  std::atomic<bool> ended_{false};
 
   // These two belong to the thread that has set writing_.
   std::unique_ptr<FrameWriter> message_;  // Null unless some of its frames have been written.
@@ -368,6 +370,12 @@ void PeerLink::SendHeartbeat(const Heartbeat& heartbeat) {
   heartbeats_.Send(heartbeat, node_context_->Read(), MonotonicMs());
 }
 
+std::shared_ptr<grpc::Channel> PeerLink::NewChannel(
+    const std::shared_ptr<grpc::ChannelCredentials>& credentials) const {
+  if (target_.empty()) return nullptr;
+  return MakeChannel(target_, authority_, credentials, backoff_max_ms_, /*response_bytes_max=*/-1);
+}
+
 void PeerLink::Shutdown() {
   std::shared_ptr<OutboundStream> stream;
   {
@@ -426,6 +434,26 @@ bool PeerLinks::IsSendingSince(uint64_t ms) {
   return std::ranges::any_of(slots_, [ms](const Slot& slot) {
     return slot.link != nullptr && slot.link->heartbeats().IsSendingSince(ms);
   });
+}
+
+PeerLink* PeerLinks::ConnectedLink() {
+  for (const Slot& slot : slots_) {
+    if (slot.link != nullptr && slot.link->IsConnected()) return slot.link.get();
+  }
+  return nullptr;
+}
+
+PrimaryLink PeerLinks::LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials) {
+  const auto is_connected = [this] {
+    absl::MutexLock lock(&mutex_);
+    return ConnectedLink() != nullptr;
+  };
+  const auto new_channel = [this, credentials = std::move(credentials)] {
+    absl::MutexLock lock(&mutex_);
+    const PeerLink* const link = ConnectedLink();
+    return link == nullptr ? nullptr : link->NewChannel(credentials);
+  };
+  return {is_connected, new_channel};
 }
 
 void PeerLinks::Shutdown() {

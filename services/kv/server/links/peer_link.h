@@ -62,6 +62,12 @@ class PeerLink {
   void Send(FrameWriter message);
   void SendHeartbeat(const Heartbeat& heartbeat);
   const HeartbeatLink& heartbeats() const { return heartbeats_; }
+  // Whether the stream is connected. Thread-safe.
+  bool IsConnected() { return ConnectedStream() != nullptr; }
+  // Returns a channel to the address of the stream, with a connection of its own and for responses of any
+  // size. Any thread may call it, but not at the same time as Poll.
+  std::shared_ptr<grpc::Channel> NewChannel(
+      const std::shared_ptr<grpc::ChannelCredentials>& credentials) const;
   // Ends the stream and opens no more.
   void Shutdown();
   // True after a Shutdown once the replica has processed the end of the stream. A new link to the peer may
@@ -101,7 +107,7 @@ class PeerLink {
 
 // The links to all peers. Opens a link when a node becomes a member, and ends it when the node is removed.
 //
-// Driver thread only, except for Shutdown and AwaitEnd.
+// Driver thread only, except for Shutdown, AwaitEnd and the functions of a PrimaryLink.
 class PeerLinks {
  public:
   // credentials: see PeerLink. node_context must outlive the links.
@@ -119,6 +125,8 @@ class PeerLinks {
   void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);
+  // For the Proxy of a pair, which has one peer. credentials: for its channels; null for plain text.
+  PrimaryLink LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials);
   // Ends all links and opens no more. Thread-safe.
   void Shutdown();
   // Blocks until gRPC has finished all links. Call it after Shutdown.
@@ -126,6 +134,8 @@ class PeerLinks {
 
  private:
   void UpdateLink(PeerIndex index, const Peer& peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Returns null if there is none.
+  PeerLink* ConnectedLink() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   NodeContext* const node_context_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;

@@ -1,0 +1,506 @@
+#include "services/kv/server/calls/proxy.h"
+
+#include <google/protobuf/descriptor.pb.h>
+#include <google/protobuf/io/coded_stream.h>
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "grpcpp/generic/generic_stub.h"
+#include "lamppost/kv/v1/admin_service.grpc.pb.h"
+#include "lamppost/kv/v1/kv_service.grpc.pb.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
+#include "services/kv/driver/driver.h"
+
+namespace lamppost::kv {
+namespace {
+
+// The metadata of a passed-on call: the replica's timestamp, and ClusterId::final_value in decimal.
+constexpr char kPassedOnKey[] = "lamppost-passed-on-bin";
+constexpr char kClusterIdKey[] = "lamppost-cluster-id";
+
+std::optional<std::string> FindMetadata(const grpc::CallbackServerContext& context, const char* key) {
+  const auto it = context.client_metadata().find(key);
+  if (it == context.client_metadata().end()) return std::nullopt;
+  return std::string(it->second.data(), it->second.size());
+}
+
+// A serialised request or response. In all of them, field 1 is the clock, and serialisers write it first.
+// Should a client put it elsewhere, it stays there, and protobuf prefers it to the new one.
+class StampedMessage {
+ public:
+  explicit StampedMessage(const grpc::ByteBuffer& message) {
+    constexpr uint32_t kClockBytesMax = 256;
+    if (!message.TrySingleSlice(&bytes_).ok() && !message.DumpToSingleSlice(&bytes_).ok()) return;
+    google::protobuf::io::CodedInputStream in(bytes_.begin(), static_cast<int>(bytes_.size()));
+    uint32_t size = 0;
+    std::string field;
+    clock::v1::Timestamp clock;
+    if (in.ReadTag() != kClockTag || !in.ReadVarint32(&size) || size > kClockBytesMax ||
+        !in.ReadString(&field, static_cast<int>(size)) || !clock.ParseFromString(field))
+      return;
+    counter_ = clock.counter();
+    clock_bytes_ = in.CurrentPosition();
+  }
+
+  uint64_t counter() const { return counter_; }
+  // Both return one slice.
+  grpc::ByteBuffer Unchanged() const { return grpc::ByteBuffer(&bytes_, 1); }
+  // Keeps a counter that is not below the new one, because this node has not followed it.
+  grpc::ByteBuffer With(const Timestamp& timestamp) const {
+    if (timestamp.counter <= counter_) return Unchanged();
+    v1::GetResponse only_clock;
+    lamppost::ToProto(timestamp, only_clock.mutable_clock());
+    const std::string field = only_clock.SerializeAsString();
+    const grpc::Slice slice(field.size() + bytes_.size() - clock_bytes_);
+    uint8_t* const rest = std::copy(field.begin(), field.end(), const_cast<uint8_t*>(slice.begin()));
+    std::copy(bytes_.begin() + clock_bytes_, bytes_.end(), rest);
+    return grpc::ByteBuffer(&slice, 1);
+  }
+
+ private:
+  static constexpr uint32_t kClockTag = 1 << 3 | 2;  // Field 1, with a length.
+
+  grpc::Slice bytes_;
+  uint64_t counter_ = 0;
+  size_t clock_bytes_ = 0;
+};
+
+}  // namespace
+
+// The part of a passed-on call that does not depend on its number of messages. The clock counts the same
+// messages as events as for a call that runs here (call_context.h). The others pass unchanged.
+class Proxy::Call : public std::enable_shared_from_this<Call> {
+ public:
+  Call(Proxy* proxy, const Descriptor* request, Context* context)
+      : proxy_(proxy),
+        call_context_(proxy->call_context_),
+        method_(proxy->methods_.at(request)),
+        context_(context),
+        primary_context_(grpc::ClientContext::FromCallbackServerContext(*context)) {}
+  virtual ~Call() = default;
+
+  bool is_stream() const { return method_.kind == kStream; }
+  // Ends the call with this error, unless the primary has already ended it.
+  virtual void Abort(const absl::Status& why) {
+    absl::MutexLock lock(&mutex_);
+    CancelAtPrimary(why);
+  }
+
+ protected:
+  using Then = std::function<void(absl::StatusOr<Bytes>)>;
+
+  // Authenticates the client, and prepares the call to the primary. Call it once, before it starts.
+  absl::Status Open() {
+    if (security::Gate* const gate = call_context_->gate()) {
+      if (absl::Status status = gate->Authenticate(*context_, primary_context_.get()); !status.ok())
+        return status;
+    }
+    call_context_->Trust(*context_);
+    if (FindMetadata(*context_, kPassedOnKey))
+      return NoPrimary("it is not connected to the node that has passed the call on");
+    if (absl::Status status = call_context_->CheckReader(*context_); !status.ok()) return status;
+    absl::StatusOr<Seat> seat = proxy_->TakeSeat(shared_from_this(), method_.kind);
+    if (!seat.ok()) return seat.status();
+    seat_ = *std::move(seat);
+    clock::v1::Timestamp timestamp;
+    call_context_->ShowClock(&timestamp);
+    primary_context_->AddMetadata(kPassedOnKey, timestamp.SerializeAsString());
+    primary_context_->AddMetadata(kClusterIdKey, absl::StrCat(seat_.cluster_id));
+    return absl::OkStatus();
+  }
+
+  grpc::GenericStub Stub() const { return grpc::GenericStub(seat_.connection->channel); }
+
+  // These two call `then` on any thread, with the message for the next hop.
+  void ReceiveRequest(const Bytes& bytes, const Then& then) {
+    const StampedMessage request(bytes);
+    if (method_.only_reads && request.counter() == 0) return then(request.Unchanged());
+    if (!method_.only_reads || !is_stream()) are_responses_events_ = true;
+    call_context_->Admit(
+        {method_.descriptor->input_type(), request.counter()},
+        [request, then, call_context = call_context_](uint64_t counter) {
+          then(request.With(call_context->TimestampOf(counter)));
+        },
+        then);
+  }
+  void ReceiveResponse(const Bytes& bytes, const std::function<void(Bytes)>& then) {
+    const StampedMessage response(bytes);
+    if (!are_responses_events_) return then(response.Unchanged());
+    const Descriptor* const type = method_.descriptor->output_type();
+    call_context_->Admit(
+        {type, response.counter()},
+        [response, then, type, call_context = call_context_](uint64_t) {
+          then(response.With(call_context->TimestampOf(call_context->Tick(type))));
+        },
+        [response, then](const absl::Status&) { then(response.Unchanged()); });
+  }
+
+  void CancelAtPrimary(const absl::Status& why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    abort_reason_.Update(why);
+    primary_context_->TryCancel();
+  }
+
+  // Ends the client's call as the primary has ended this node's.
+  void EndAsPrimary(const grpc::Status& status) {
+    const absl::Status end = ToOwnStatus(FromGrpcStatus(status));
+    const std::optional<Timestamp> clock = ClockFromTrailers(*primary_context_);
+    if (!clock || !are_responses_events_) return End(end);
+    const auto finish = [self = shared_from_this(), end](const auto&) { self->End(end); };
+    call_context_->Admit({nullptr, clock->counter}, finish, finish);
+  }
+
+  // REQUIRES: the call to the primary has ended, or will never start.
+  void End(const absl::Status& status) {
+    LeaveSeat();
+    Finish(call_context_->Failure(context_, status,
+                                  are_responses_events_ ? call_context_->Tick() : call_context_->Read()));
+  }
+
+  void LeaveSeat() {
+    if (seat_.connection != nullptr) proxy_->Leave(this, seat_);
+  }
+
+  Proxy* const proxy_;
+  CallContext* const call_context_;
+  const Method& method_;
+  Context* const context_;  // Valid until Finish.
+  const std::unique_ptr<grpc::ClientContext> primary_context_;
+  absl::Mutex mutex_;
+
+ private:
+  virtual void Finish(const grpc::Status& status) = 0;
+
+  // An error without a reason comes from gRPC, which does not tell whether the primary has got the request.
+  absl::Status ToOwnStatus(const absl::Status& status) {
+    if (status.ok() || !ErrorReason(status).empty() || absl::IsDeadlineExceeded(status)) return status;
+    absl::MutexLock lock(&mutex_);
+    if (!abort_reason_.ok()) return abort_reason_;
+    return PrimaryLost(absl::StrCat("the connection to it has failed (", status.message(), ")"));
+  }
+
+  Seat seat_;
+  std::atomic<bool> are_responses_events_{false};
+  absl::Status abort_reason_ ABSL_GUARDED_BY(mutex_);
+};
+
+// Its callbacks own it.
+class Proxy::UnaryCall : public Call {
+ public:
+  UnaryCall(Proxy* proxy, const Descriptor* request, Context* context, Bytes* out)
+      : Call(proxy, request, context), reactor_(context->DefaultReactor()), out_(out) {}
+
+  grpc::ServerUnaryReactor* Begin(const Bytes& in) {
+    if (absl::Status status = Open(); !status.ok()) {
+      End(status);
+    } else {
+      ReceiveRequest(in, [this, self = shared_from_this()](absl::StatusOr<Bytes> request) {
+        request.ok() ? Send(*std::move(request)) : End(request.status());
+      });
+    }
+    return reactor_;
+  }
+
+ private:
+  void Send(Bytes request) {
+    request_ = std::move(request);
+    Stub().UnaryCall(primary_context_.get(), method_.path, grpc::StubOptions(), &request_, &response_,
+                     [this, self = shared_from_this()](const grpc::Status& status) {
+                       if (!status.ok()) return EndAsPrimary(status);
+                       ReceiveResponse(response_,
+                                       [this, self](Bytes response) { Answer(std::move(response)); });
+                     });
+  }
+
+  // The client may have left many responses unread meanwhile. A write has had its effect, and must say so.
+  void Answer(Bytes response) {
+    if (method_.only_reads) {
+      if (absl::Status status = call_context_->CheckReader(*context_, response.Length()); !status.ok())
+        return End(status);
+    }
+    LeaveSeat();
+    *out_ = call_context_->ResponseBytes(*context_, std::move(response));
+    Finish(grpc::Status::OK);
+  }
+
+  void Finish(const grpc::Status& status) override { reactor_->Finish(status); }
+
+  grpc::ServerUnaryReactor* const reactor_;
+  Bytes* const out_;
+  Bytes request_;
+  Bytes response_;
+};
+
+// Moves one message at a time in each direction, so a slow receiver slows its sender down. The client's call
+// ends after the one to the primary, and gRPC keeps that one until its responses have ended.
+//
+// gRPC runs no reaction within the start of an operation, so the operations start under the lock.
+template <typename Reactor>
+class Proxy::Stream : public Call, public Reactor {
+ public:
+  Stream(Proxy* proxy, const Descriptor* request, Context* context)
+      : Call(proxy, request, context), authorizer_(call_context_->gate(), [this] {
+          return call_context_->gate()->Authenticate(*context_);
+        }) {}
+
+  // A client that has stopped reading would keep the stream for ever, so it loses the reason.
+  void Abort(const absl::Status& why) override {
+    absl::MutexLock lock(&mutex_);
+    CancelAtPrimary(why);
+    if (is_writing_) context_->TryCancel();
+  }
+
+  void OnWriteDone(bool ok) override {
+    out_.Clear();
+    absl::MutexLock lock(&mutex_);
+    is_writing_ = false;
+    if (!ok) CancelAtPrimary(absl::CancelledError("the caller has gone"));
+    primary_.StartRead(&response_);
+  }
+  void OnCancel() override { Call::Abort(absl::CancelledError("the caller has gone")); }
+  void OnDone() override { self_.reset(); }
+
+ protected:
+  // Returns false if the call has already ended.
+  bool Start() {
+    self_ = shared_from_this();
+    if (absl::Status status = Open(); !status.ok()) {
+      End(status);
+      return false;
+    }
+    Stub().PrepareBidiStreamingCall(primary_context_.get(), method_.path, grpc::StubOptions(), &primary_);
+    primary_.AddHold();
+    primary_.StartRead(&response_);
+    primary_.StartCall();
+    return true;
+  }
+
+  // Call these only while the client's call lasts.
+  void SendRequest(const Bytes& bytes) {
+    ReceiveRequest(bytes, [this, self = shared_from_this()](absl::StatusOr<Bytes> request) {
+      absl::MutexLock lock(&mutex_);
+      if (have_responses_ended_) return;
+      const absl::Status status = request.ok() ? authorizer_.Check() : request.status();
+      if (!status.ok()) return CancelAtPrimary(status);
+      request_ = *std::move(request);
+      primary_.StartWrite(&request_);
+    });
+  }
+  void EndRequests() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    if (!have_responses_ended_) primary_.StartWritesDone();
+  }
+  void ContinueRequests() {
+    absl::MutexLock lock(&mutex_);
+    if (!have_responses_ended_) ReadRequest();
+  }
+
+ private:
+  class PrimaryReactor : public grpc::ClientBidiReactor<Bytes, Bytes> {
+   public:
+    explicit PrimaryReactor(Stream* stream) : stream_(stream) {}
+
+    void OnWriteDone(bool ok) override {
+      stream_->request_.Clear();
+      if (ok) stream_->ContinueRequests();
+    }
+    void OnReadDone(bool ok) override { ok ? stream_->SendResponse() : stream_->EndResponses(); }
+    void OnDone(const grpc::Status& status) override {
+      const std::shared_ptr<Call> self = stream_->shared_from_this();  // Keeps the stream beyond Finish.
+      stream_->EndAsPrimary(status);
+    }
+
+   private:
+    Stream* const stream_;
+  };
+
+  // Leads to SendRequest or EndRequests.
+  virtual void ReadRequest() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) = 0;
+
+  void SendResponse() {
+    ReceiveResponse(response_, [this, self = shared_from_this()](Bytes response) {
+      response_.Clear();
+      absl::MutexLock lock(&mutex_);
+      if (absl::Status denied = authorizer_.Check(); !denied.ok()) {
+        CancelAtPrimary(denied);
+        return primary_.StartRead(&response_);
+      }
+      is_writing_ = true;
+      out_ = call_context_->ResponseBytes(*context_, std::move(response));
+      this->StartWrite(&out_);
+    });
+  }
+
+  void EndResponses() {
+    {
+      absl::MutexLock lock(&mutex_);
+      have_responses_ended_ = true;
+    }
+    primary_.RemoveHold();
+  }
+
+  void Finish(const grpc::Status& status) override { Reactor::Finish(status); }
+
+  PrimaryReactor primary_{this};
+  std::shared_ptr<Call> self_;  // Set until gRPC has finished the client's call.
+  Bytes request_;               // These three belong to the operations in progress.
+  Bytes response_;
+  Bytes out_;
+  security::StreamAuthorizer authorizer_ ABSL_GUARDED_BY(mutex_);
+  bool is_writing_ ABSL_GUARDED_BY(mutex_) = false;            // To the client.
+  bool have_responses_ended_ ABSL_GUARDED_BY(mutex_) = false;  // No further operation may start.
+};
+
+class Proxy::ServerStream : public Stream<grpc::ServerWriteReactor<Bytes>> {
+ public:
+  using Stream::Stream;
+
+  void Begin(const Bytes& in) {
+    if (Start()) SendRequest(in);
+  }
+
+ private:
+  void ReadRequest() override ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { EndRequests(); }
+};
+
+class Proxy::BidiStream : public Stream<grpc::ServerBidiReactor<Bytes, Bytes>> {
+ public:
+  using Stream::Stream;
+
+  void Begin() {
+    if (Start()) ContinueRequests();
+  }
+
+  void OnReadDone(bool ok) override {
+    if (ok) return SendRequest(in_);
+    absl::MutexLock lock(&mutex_);
+    EndRequests();
+  }
+
+ private:
+  void ReadRequest() override { StartRead(&in_); }
+
+  Bytes in_;
+};
+
+Proxy::Proxy(CallContext* call_context) : call_context_(call_context) {
+  for (const char* name : {v1::KvService::service_full_name(), v1::AdminService::service_full_name()}) {
+    const auto* const service = google::protobuf::DescriptorPool::generated_pool()->FindServiceByName(name);
+    for (int i = 0; i < service->method_count(); ++i) {
+      const google::protobuf::MethodDescriptor* const method = service->method(i);
+      const bool only_reads =
+          method->options().idempotency_level() == google::protobuf::MethodOptions::NO_SIDE_EFFECTS;
+      const Kind kind = method->server_streaming() ? kStream : only_reads ? kRead : kWrite;
+      methods_[method->input_type()] = {method, absl::StrCat("/", name, "/", method->name()), kind,
+                                        only_reads};
+    }
+  }
+}
+
+void Proxy::Follow(const Route& route, PrimaryLink link) {
+  if (security::Gate* const gate = call_context_->gate()) gate->SetProxy(route.peer_id);
+  std::vector<std::shared_ptr<Call>> lost;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (route.version != route_.version) {
+      lost = calls();
+      connections_ = {};
+    }
+    route_ = route;
+    link_ = std::move(link);
+    is_replica_ = route.kind == Route::Kind::kTunnel;
+  }
+  for (const std::shared_ptr<Call>& call : lost) call->Abort(PrimaryLost("this node no longer follows it"));
+}
+
+void Proxy::Drain() {
+  std::vector<std::shared_ptr<Call>> running;
+  {
+    absl::MutexLock lock(&mutex_);
+    is_draining_ = true;
+    running = calls();
+  }
+  for (const std::shared_ptr<Call>& call : running) {
+    if (call->is_stream()) call->Abort(PrimaryLost("this node is shutting down"));
+  }
+}
+
+std::vector<std::shared_ptr<Proxy::Call>> Proxy::calls() const {
+  std::vector<std::shared_ptr<Call>> calls;
+  for (const auto& [key, weak] : calls_) {
+    if (std::shared_ptr<Call> call = weak.lock()) calls.push_back(std::move(call));
+  }
+  return calls;
+}
+
+// Suppose that the primary has died, and that a node of another pair has taken its address. That node must
+// not run the calls of this pair.
+bool Proxy::RunsHere(const Context& context) const {
+  const std::optional<std::string> passed_on = FindMetadata(context, kPassedOnKey);
+  if (!passed_on) return !is_replica_;
+  clock::v1::Timestamp sender;
+  if (!sender.ParseFromString(*passed_on)) return false;
+  const std::optional<std::string> cluster_id = FindMetadata(context, kClusterIdKey);
+  absl::MutexLock lock(&mutex_);
+  const bool is_of_this_pair =
+      route_.cluster_id == 0 || cluster_id == "0" || cluster_id == absl::StrCat(route_.cluster_id);
+  return is_of_this_pair && !route_.peer_id.empty() && sender.node_id() == route_.peer_id;
+}
+
+absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, Kind kind) {
+  constexpr char kNoLink[] = "it is the replica, and has no link to the primary";
+  absl::MutexLock lock(&mutex_);
+  if (is_draining_) return ShuttingDown();
+  if (!is_replica_) return NoPrimary("the primary is changing");
+  if (!link_.is_connected()) {
+    connections_ = {};
+    return NoPrimary(kNoLink);
+  }
+  std::vector<std::shared_ptr<Connection>>& connections = connections_[kind];
+  auto free = std::ranges::find_if(connections,
+                                   [](const auto& each) { return each->calls < kPairCallsPerConnection; });
+  if (free == connections.end()) {
+    if (connections.size() == kConnectionsMax) {
+      constexpr int64_t kRetryDelayMs = 100;
+      return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
+                                "too many calls are on their way to the primary", kRetryDelayMs);
+    }
+    std::shared_ptr<grpc::Channel> channel = link_.new_channel();
+    if (channel == nullptr) return NoPrimary(kNoLink);
+    free = connections.insert(free, std::make_shared<Connection>(Connection{std::move(channel)}));
+  }
+  ++(*free)->calls;
+  calls_.emplace(call.get(), call);
+  return Seat{*free, route_.cluster_id};
+}
+
+void Proxy::Leave(Call* call, const Seat& seat) {
+  absl::MutexLock lock(&mutex_);
+  --seat.connection->calls;
+  calls_.erase(call);
+}
+
+grpc::ServerUnaryReactor* Proxy::PassOn(const Descriptor* request, Context* context, const Bytes& in,
+                                        Bytes* out) {
+  return std::make_shared<UnaryCall>(this, request, context, out)->Begin(in);
+}
+
+grpc::ServerWriteReactor<grpc::ByteBuffer>* Proxy::PassOn(const Descriptor* request, Context* context,
+                                                          const Bytes& in) {
+  const auto stream = std::make_shared<ServerStream>(this, request, context);
+  stream->Begin(in);
+  return stream.get();
+}
+
+grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Proxy::PassOn(const Descriptor* request,
+                                                                           Context* context) {
+  const auto stream = std::make_shared<BidiStream>(this, request, context);
+  stream->Begin();
+  return stream.get();
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,120 @@
+// Passes the calls of a pair's replica on to its primary.
+//
+// The proxy moves the messages of any method as bytes, and replaces only their clocks. It authenticates the
+// client, and the primary then decides on its rights (security::Gate::SetProxy). A call keeps its deadline
+// and its cancellation. It is passed on at most once, and never repeated:
+//
+// | the call                                                     | ends with                         |
+// | finds no link to the primary, or has already been passed on  | NO_PRIMARY: it has had no effect  |
+// | is on its way when the connection ends, or the route changes | PRIMARY_LOST: its effect is open  |
+// | gets an answer or an error from the primary                  | that answer or error              |
+//
+// Passed-on calls have connections of their own, so they delay neither heartbeats nor Syncs. Reads, writes
+// and streams do not share connections either, so each kind has its own limit.
+//
+// Thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_PROXY_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CALLS_PROXY_H_
+
+#include <google/protobuf/descriptor.h>
+
+#include <array>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
+#include "grpcpp/grpcpp.h"
+#include "services/kv/core/failover/route.h"
+#include "services/server/call_context.h"
+
+namespace lamppost::kv {
+
+// The concurrent calls that a node of a pair accepts on one connection. gRPC starts all calls that a
+// connection has sent before it reads the next connection. With 1000 calls on each of 50 connections, the
+// heartbeats would be so late that the primary is deposed.
+constexpr int kPairCallsPerConnection = 100;
+
+// The way to the peer. Both functions are thread-safe, and do not block.
+struct PrimaryLink {
+  std::function<bool()> is_connected;
+  // Returns a channel with a connection of its own, or null unless is_connected.
+  std::function<std::shared_ptr<grpc::Channel>()> new_channel;
+};
+
+class Proxy {
+ public:
+  using Context = grpc::CallbackServerContext;
+  using Bytes = grpc::ByteBuffer;
+  using Descriptor = google::protobuf::Descriptor;
+
+  // For each of the three kinds of calls. Beyond them: RESOURCE_EXHAUSTED (OVERLOADED).
+  static constexpr size_t kConnectionsMax = 32;
+
+  // The context must outlive the proxy, and the proxy all calls.
+  explicit Proxy(CallContext* call_context);
+
+  // Call it after each change of the route. Until then, all calls run here.
+  void Follow(const Route& route, PrimaryLink link);
+  // Ends the streams, which would otherwise run for ever, and passes no further call on.
+  void Drain();
+
+  // Whether this node has to run the call itself, or to refuse it. If not, use one of the functions below.
+  bool RunsHere(const Context& context) const;
+  // request: the type of the method's requests, which names the method.
+  grpc::ServerUnaryReactor* PassOn(const Descriptor* request, Context* context, const Bytes& in, Bytes* out);
+  grpc::ServerWriteReactor<Bytes>* PassOn(const Descriptor* request, Context* context, const Bytes& in);
+  grpc::ServerBidiReactor<Bytes, Bytes>* PassOn(const Descriptor* request, Context* context);
+
+ private:
+  class Call;
+  class UnaryCall;
+  template <typename Reactor>
+  class Stream;
+  class ServerStream;
+  class BidiStream;
+
+  enum Kind { kRead, kWrite, kStream, kKinds };
+  struct Method {
+    const google::protobuf::MethodDescriptor* descriptor;
+    std::string path;
+    Kind kind;
+    bool only_reads;
+  };
+  struct Connection {
+    std::shared_ptr<grpc::Channel> channel;
+    int calls = 0;  // Guarded by mutex_.
+  };
+  // What a call needs to reach the primary.
+  struct Seat {
+    std::shared_ptr<Connection> connection;
+    uint64_t cluster_id = 0;
+  };
+
+  absl::StatusOr<Seat> TakeSeat(const std::shared_ptr<Call>& call, Kind kind);
+  void Leave(Call* call, const Seat& seat);
+  std::vector<std::shared_ptr<Call>> calls() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  CallContext* const call_context_;
+  absl::flat_hash_map<const Descriptor*, Method> methods_;  // Constant after the constructor.
+  std::atomic<bool> is_replica_{false};
+
+  mutable absl::Mutex mutex_;
+  Route route_ ABSL_GUARDED_BY(mutex_);
+  PrimaryLink link_ ABSL_GUARDED_BY(mutex_);
+  bool is_draining_ ABSL_GUARDED_BY(mutex_) = false;
+  std::array<std::vector<std::shared_ptr<Connection>>, kKinds> connections_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<Call*, std::weak_ptr<Call>> calls_ ABSL_GUARDED_BY(mutex_);  // Those with a seat.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CALLS_PROXY_H_
