@@ -71,9 +71,9 @@ export function healthOfMember(state, node) {
 
 // Returns {url, tone, word, detail, record} as the nodes see their witness, or undefined if they have none.
 export function healthOfWitness(state) {
-  const nodes = answering(state).filter(({ status }) => status.redis?.witness?.url);
+  const nodes = answering(state).filter(({ status }) => status.pair?.witness?.url);
   if (nodes.length === 0) return undefined;
-  const witnessOf = ({ status }) => status.redis.witness;
+  const witnessOf = ({ status }) => status.pair.witness;
   const url = listOf([...new Set(nodes.map((node) => witnessOf(node).url))]);
   const lost = nodes.filter((node) => !witnessOf(node).answers);
   const detail = lost.length > 0 && `to ${namesOf(lost)}`;

@@ -3,7 +3,7 @@ import { chart } from './chart.js';
 import { badge, card, chip, hint, make, table, tintOf } from './elements.js';
 import { healthOfMember, healthOfWitness, lagMsOf, membersOf } from './health.js';
 import { MoreNumbers } from './operations.js';
-import { answering, bytesOf, describeRedis, durationOf, enumWord, listOf, numberOf, timeOf } from './state.js';
+import { answering, bytesOf, describePair, durationOf, enumWord, listOf, numberOf, timeOf } from './state.js';
 
 const INTERVAL_MS = 2500;
 const SAMPLES_MAX = 180;
@@ -124,7 +124,7 @@ export class OverviewView {
 
   #members() {
     const { state } = this.#page;
-    const hasRedis = answering(state).some(({ status }) => status.redis);
+    const isPair = answering(state).some(({ status }) => status.pair);
     const witness = healthOfWitness(state);
     const healthCell = ({ tone, word, detail }) => make('td', {}, badge(tone, word), ' ', make('small', {}, detail));
     const memberRow = (node) => {
@@ -135,7 +135,7 @@ export class OverviewView {
         { id: `member-${node.id}` },
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
         healthCell(healthOfMember(state, node)),
-        hasRedis && make('td', { class: 'redis' }, describeRedis(status) ?? '–'),
+        isPair && make('td', { class: 'pair' }, describePair(status) ?? '–'),
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
@@ -150,10 +150,10 @@ export class OverviewView {
         { id: 'witness' },
         make('th', { scope: 'row' }, 'Witness ', make('small', {}, witness.url)),
         healthCell(witness),
-        make('td', { class: 'redis' }, witness.record ?? '–'),
+        make('td', { class: 'pair' }, witness.record ?? '–'),
       );
     const numberHeadings = ['Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
-    const headings = ['Node', 'State', ...(hasRedis ? ['Redis'] : []), ...numberHeadings];
+    const headings = ['Node', 'State', ...(isPair ? ['Pair'] : []), ...numberHeadings];
     return card(
       'Members',
       table('members', headings, membersOf(state).map(memberRow), witness && witnessRow()),

@@ -194,13 +194,11 @@ export function describeAgreement(state) {
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
 
-// Says where the commands of the node's Redis clients run. Undefined without a Redis port.
-export function describeRedis({ redis }) {
-  if (!redis) return undefined;
-  const { mode, primary, epoch = 0, inSync = [], otherModeMembers = [] } = redis;
-  let start = primary ? `primary ${primary}` : 'no primary';
-  if (mode !== 'REDIS_MODE_PRIMARY') start = 'independent';
-  if (otherModeMembers.length > 0) return `${start}; the mode differs at ${listOf(otherModeMembers)}`;
+// Says where the calls of the node's clients run. Undefined in a cluster.
+export function describePair({ pair }) {
+  if (!pair) return undefined;
+  const { primary, epoch = 0, inSync = [] } = pair;
+  const start = primary ? `primary ${primary}` : 'no primary';
   return primary && inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
 }
 

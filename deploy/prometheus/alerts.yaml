@@ -53,23 +53,23 @@ groups:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
       - alert: LamppostNoInSyncReplica
         expr: >-
-          lamppost_kv_redis_primary == 1
-          and on (job, instance) sum by (job, instance) (lamppost_kv_redis_in_sync) < 2
-          and on (job, instance) count by (job, instance) (lamppost_kv_redis_in_sync) > 1
+          lamppost_kv_pair_primary == 1
+          and on (job, instance) sum by (job, instance) (lamppost_kv_pair_in_sync) < 2
+          and on (job, instance) count by (job, instance) (lamppost_kv_pair_in_sync) > 1
         for: 2m
         labels:
           severity: warning
         annotations:
           summary: "the primary {{ $labels.instance }} has no in-sync replica, so only it has its new writes"
       - alert: LamppostUnprotected
-        expr: lamppost_kv_redis_witness == 1 and on (job, instance) lamppost_kv_redis_witness_protected == 0
+        expr: lamppost_kv_pair_witness == 1 and on (job, instance) lamppost_kv_pair_witness_protected == 0
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a witness, but the loss of a node could stop the Redis service"
+          summary: "{{ $labels.instance }} has a witness, but the loss of a node could stop the service"
       - alert: LamppostPrimariesMet
-        expr: increase(lamppost_kv_redis_primaries_met_total[1h]) > 0
+        expr: increase(lamppost_kv_pair_primaries_met_total[1h]) > 0
         labels:
           severity: warning
         annotations:

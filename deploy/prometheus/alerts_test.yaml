@@ -105,12 +105,12 @@ tests:
   - name: LamppostNoInSyncReplica fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "0x10"}
-      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="b:1"}', values: "0x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="b:1", node="A"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="b:1", node="B"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_primary{job="lamppost-kv", instance="b:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="b:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="b:1", node="B"}', values: "0x10"}
     alert_rule_test:
       - eval_time: 5m
         alertname: LamppostNoInSyncReplica
@@ -120,19 +120,19 @@ tests:
   - name: LamppostNoInSyncReplica stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="C"}', values: "0x10"}
-      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="single:1"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="single:1", node="S"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="a:1", node="C"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_primary{job="lamppost-kv", instance="single:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_in_sync{job="lamppost-kv", instance="single:1", node="S"}', values: "1x10"}
     alert_rule_test:
       - {eval_time: 5m, alertname: LamppostNoInSyncReplica, exp_alerts: []}
   - name: LamppostUnprotected fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="a:1"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="a:1"}', values: "1 0x9"}
+      - {series: 'lamppost_kv_pair_witness{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_witness_protected{job="lamppost-kv", instance="a:1"}', values: "1 0x9"}
     alert_rule_test:
       - eval_time: 5m
         alertname: LamppostUnprotected
@@ -142,16 +142,16 @@ tests:
   - name: LamppostUnprotected stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="restarted:1"}', values: "1x10"}
-      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="restarted:1"}', values: "1x4 0 1x4"}
-      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="without:1"}', values: "0x10"}
-      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="without:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_witness{job="lamppost-kv", instance="restarted:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_pair_witness_protected{job="lamppost-kv", instance="restarted:1"}', values: "1x4 0 1x4"}
+      - {series: 'lamppost_kv_pair_witness{job="lamppost-kv", instance="without:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_pair_witness_protected{job="lamppost-kv", instance="without:1"}', values: "0x10"}
     alert_rule_test:
       - {eval_time: 5m, alertname: LamppostUnprotected, exp_alerts: []}
   - name: LamppostPrimariesMet fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x10"}
+      - {series: 'lamppost_kv_pair_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x10"}
     alert_rule_test:
       - eval_time: 10m
         alertname: LamppostPrimariesMet
@@ -161,7 +161,7 @@ tests:
   - name: LamppostPrimariesMet stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x90"}
+      - {series: 'lamppost_kv_pair_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x90"}
     alert_rule_test:
       - {eval_time: 80m, alertname: LamppostPrimariesMet, exp_alerts: []}
   - name: LamppostCommandsAtLimit fires

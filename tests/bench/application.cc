@@ -117,7 +117,7 @@ class ApplicationBench {
     if (!state.ok()) return state.status();
     servers_.push_back({durability + ", at the primary", (*cluster)->redis_port(*primary)});
     servers_.push_back({durability + ", at the replica", (*cluster)->redis_port(1 - *primary)});
-    nodes_[durability] = {*std::move(cluster), *primary, state->redis().epoch()};
+    nodes_[durability] = {*std::move(cluster), *primary, state->pair().epoch()};
     return absl::OkStatus();
   }
 
@@ -151,10 +151,10 @@ class ApplicationBench {
   // A primary that has dropped its replica would look faster than it is.
   absl::Status CheckEpoch(const std::string& part, const Nodes& nodes) {
     const auto state = nodes.cluster->Status(nodes.primary);
-    if (state.ok() && state->redis().epoch() != nodes.epoch) {
+    if (state.ok() && state->pair().epoch() != nodes.epoch) {
       report_->notes.push_back(
           absl::StrCat("The results of the part ", part,
-                       " are invalid, because the in-sync set has changed: ", state->redis().detail()));
+                       " are invalid, because the in-sync set has changed: ", state->pair().detail()));
     }
     return state.status();
   }

@@ -82,10 +82,8 @@ absl::Status Cluster::StartNode(int node) {
                                       "warn"};
   if (!peers.empty()) command.insert(command.end(), {"--peers", peers});
   command.insert(command.end(), flags_.begin(), flags_.end());
-  if (redis_ != RedisPorts::kWithout) {
-    command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node]), "--redis-mode",
-                                   redis_ == RedisPorts::kPrimary ? "primary" : "independent"});
-  }
+  if (redis_ != RedisPorts::kWithout)
+    command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node])});
   auto process = testing::Process::Start({.command = command,
                                           .environment = environment_,
                                           .output_path = absl::StrCat(DataDirectory(node), ".log")});
@@ -172,8 +170,8 @@ absl::Status Cluster::WaitConverged(int64_t deadline_ms) {
 absl::StatusOr<int> Cluster::WaitForPrimary() {
   std::string primary;
   const auto is_complete = [this, &primary](const kv::v1::StatusResponse& status) {
-    primary = status.redis().primary();
-    return !primary.empty() && status.redis().in_sync_size() == size();
+    primary = status.pair().primary();
+    return !primary.empty() && status.pair().in_sync_size() == size();
   };
   for (int node = 0; node < size(); ++node) {
     if (absl::Status status = WaitFor(node, "in sync", is_complete, kStartDeadlineMs); !status.ok())

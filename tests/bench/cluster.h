@@ -19,8 +19,8 @@
 
 namespace lamppost::bench {
 
-// No Redis ports, or their --redis-mode.
-enum class RedisPorts { kWithout, kIndependent, kPrimary };
+// Nodes with Redis ports are a pair.
+enum class RedisPorts { kWithout, kPrimary };
 
 // Not thread-safe.
 class Cluster {

@@ -67,14 +67,14 @@ class CommandBench {
     Contender contender;  // Without `run`.
   };
 
-  enum : size_t { kIndependent, kDefaults, kSmallCache, kFirstOther };  // Indexes of servers_.
+  enum : size_t { kInterval, kDefaults, kSmallCache, kFirstOther };  // Indexes of servers_.
 
   absl::Status AddAllNodes(const std::string& program, const std::string& prefix) {
     const uint64_t tenth_bytes = options_.command_keys * (options_.value_bytes + kRecordOverheadBytes) / 10;
-    absl::Status status = AddNodes(program, prefix + "independent", RedisPorts::kIndependent, {});
-    if (status.ok()) status = AddNodes(program, prefix + "defaults", RedisPorts::kPrimary, {});
+    absl::Status status = AddNodes(program, prefix + "interval", "interval", {});
+    if (status.ok()) status = AddNodes(program, prefix + "defaults", "sync", {});
     if (!status.ok()) return status;
-    return AddNodes(program, prefix + "small cache", RedisPorts::kIndependent,
+    return AddNodes(program, prefix + "small cache", "interval",
                     {"--cache-bytes", absl::StrCat(std::max(tenth_bytes, uint64_t{2} << 20))});
   }
 
@@ -83,24 +83,24 @@ class CommandBench {
     return AddAllNodes(options_.baseline_program, "baseline, ");
   }
 
-  // Compares the nodes with the defaults with Redis, the small cache with the large one, and the independent
-  // nodes with each reference.
+  // Compares the nodes with the defaults with Redis, the small cache with the large one, and the nodes with
+  // interval with each reference.
   absl::Status AddReferences() {
     absl::Status status = AddReference("Redis", "redis-server");
     if (status.ok()) status = AddReference("Valkey", "valkey-server");
     if (status.ok()) status = AddReference("Kvrocks", "kvrocks");
-    pairs_ = {{kFirstOther, kDefaults}, {kIndependent, kSmallCache}};
-    for (size_t i = kFirstOther; i < servers_.size(); ++i) pairs_.push_back({i, kIndependent});
+    pairs_ = {{kFirstOther, kDefaults}, {kInterval, kSmallCache}};
+    for (size_t i = kFirstOther; i < servers_.size(); ++i) pairs_.push_back({i, kInterval});
     return status;
   }
 
-  absl::Status AddNodes(const std::string& program, const std::string& name, RedisPorts mode,
+  absl::Status AddNodes(const std::string& program, const std::string& name, const std::string& durability,
                         std::vector<std::string> flags) {
-    const std::string durability = mode == RedisPorts::kPrimary ? "sync" : "interval";
-    auto started = Cluster::Start(program, durability, NextDirectory(), 2, mode, std::move(flags));
+    auto started =
+        Cluster::Start(program, durability, NextDirectory(), 2, RedisPorts::kPrimary, std::move(flags));
     if (!started.ok()) return started.status();
     Cluster* const nodes = clusters_.emplace_back(*std::move(started)).get();
-    const absl::StatusOr<int> node = mode == RedisPorts::kPrimary ? nodes->WaitForPrimary() : 0;
+    const absl::StatusOr<int> node = nodes->WaitForPrimary();
     if (!node.ok()) return node.status();
     return Add({nodes->redis_port(*node),
                 {name, nullptr, [nodes] { return nodes->CpuSeconds(); },

@@ -379,40 +379,28 @@ class Runner {
     return status;
   }
 
-  // Measures the price of one primary: for reads, for writes, and for the clients of a replica.
+  // Measures the price of one primary: for writes, and for the clients of a replica.
   absl::Status MeasurePrimary() {
     if (!options_.parts.redis_primary || redis_programs_.server.empty()) return absl::OkStatus();
     PrintProgress("two nodes with a primary, --durability sync");
-    auto started = StartRedisNodes(options_.node_program, "sync", RedisPorts::kPrimary);
+    auto started = StartRedisNodes(options_.node_program);
     if (!started.ok()) return started.status();
     Cluster& nodes = **started;
     const absl::StatusOr<int> primary = nodes.WaitForPrimary();
     if (!primary.ok()) return primary.status();
     const auto before = nodes.Status(*primary);
     if (!before.ok()) return before.status();
-    absl::Status status = CompareWithIndependent(nodes, *primary);
-    if (status.ok()) status = CompareWithWait(nodes, *primary);
+    absl::Status status = CompareWithWait(nodes, *primary);
     if (status.ok()) status = CompareWithHaproxy(nodes, *primary);
     if (!status.ok()) return status;
     const auto after = nodes.Status(*primary);
     if (!after.ok()) return after.status();
-    if (after->redis().epoch() != before->redis().epoch()) {
+    if (after->pair().epoch() != before->pair().epoch()) {
       report_->notes.push_back(
           "The ratios of the primary are invalid, because the in-sync set has changed: " +
-          after->redis().detail());
+          after->pair().detail());
     }
     return nodes.Stop();
-  }
-
-  absl::Status CompareWithIndependent(Cluster& nodes, int primary) {
-    auto independent = StartRedisNodes(options_.node_program, "sync", RedisPorts::kIndependent);
-    if (!independent.ok()) return independent.status();
-    const RedisLoad gets = RedisLoadOf("GET", 1);
-    absl::Status status =
-        Compare(RedisCalls("GET at an independent node", **independent, (*independent)->redis_port(0), gets),
-                RedisCalls("GET at the primary", nodes, nodes.redis_port(primary), gets));
-    status.Update((*independent)->Stop());
-    return status;
   }
 
   absl::Status CompareWithWait(Cluster& nodes, int primary) {
@@ -454,7 +442,7 @@ class Runner {
 
   // Calls `measure` with two new nodes of the program.
   absl::Status WithPrimary(const std::string& program, const std::function<absl::Status(Primary)>& measure) {
-    auto nodes = StartRedisNodes(program, "sync", RedisPorts::kPrimary);
+    auto nodes = StartRedisNodes(program);
     if (!nodes.ok()) return nodes.status();
     const absl::StatusOr<int> primary = (*nodes)->WaitForPrimary();
     absl::Status status =
@@ -536,9 +524,9 @@ class Runner {
   }
 
   // Two nodes that hold the keys of redis-benchmark and have converged.
-  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& program,
-                                                           const std::string& durability, RedisPorts mode) {
-    auto nodes = Cluster::Start(program, durability, Path(absl::StrCat("nodes-", ++clusters_)), 2, mode);
+  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& program) {
+    auto nodes =
+        Cluster::Start(program, "sync", Path(absl::StrCat("nodes-", ++clusters_)), 2, RedisPorts::kPrimary);
     if (!nodes.ok()) return nodes;
     absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
     if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);

@@ -13,7 +13,7 @@ class WitnessedHosts(TwoHosts):
     def operate(self, section):
         return self.perform("".join(blocks_of("operations", section)))
 
-    def redis_status(self, node):
+    def pair_status(self, node):
         return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("redis", {})
 
     def await_refusal(self, node):
@@ -31,7 +31,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_only_one_host_grants_a_lock_during_a_cut(self):
         pair = self.pair
-        primary = pair.redis_status("A")["primary"]
+        primary = pair.pair_status("A")["primary"]
         replica = NODES.replace(primary, "")
         self.addCleanup(pair.hosts.heal)
         pair.hosts.cut(NAMES["A"], NAMES["B"])
@@ -50,7 +50,7 @@ class WitnessTest(unittest.TestCase):
             pair.host(lost).power_off()
             try:
                 pair.await_reply(other, f"SET without:{lost} 1", "OK")
-                hosts.wait_for("the status to show the loss", lambda: pair.redis_status(other)["witness"]["problem"])
+                hosts.wait_for("the status to show the loss", lambda: pair.pair_status(other)["witness"]["problem"])
             finally:
                 pair.host(lost).boot()
 
@@ -90,7 +90,7 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         pair.operate("Remove the witness")
         pair.await_everywhere("GET session:1", "alice")
-        self.assertEqual([pair.redis_status(node).get("witness") for node in NODES], [None, None])
+        self.assertEqual([pair.pair_status(node).get("witness") for node in NODES], [None, None])
         self.assertIn("the witness lets either go on alone", pair.follow("Add a witness"))
 
     def lose_b_and_the_witness(self):
@@ -109,12 +109,12 @@ class WitnessTest(unittest.TestCase):
         pair.await_reply("A", "GET forced", "1")
         pair.perform(comeback)
         pair.await_everywhere("GET forced", "1")
-        self.assertFalse(pair.redis_status("A")["witness"]["forced"])
+        self.assertFalse(pair.pair_status("A")["witness"]["forced"])
 
     def test_empty_peer_waits_for_the_witness(self):
         self.lose_b_and_the_witness()
         self.pair.perform(blocks_of("two-hosts", "A node is gone for good")[1])
-        hosts.wait_for("A to ask for the witness", lambda: "loss" in self.pair.redis_status("A"), LIMIT_S)
+        hosts.wait_for("A to ask for the witness", lambda: "loss" in self.pair.pair_status("A"), LIMIT_S)
         self.pair.host("W").run("systemctl start lamppost-kv@W")
         self.pair.await_everywhere("GET session:1", "alice")
 

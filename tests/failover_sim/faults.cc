@@ -94,7 +94,6 @@ void Faults::Strike() {
       {"empty disk after serving alone", &Faults::LoseSource, 3, Weather::kChaos},
       {"cut", &Faults::Isolate, 9, Weather::kCuts},
       {"one-way cut", &Faults::CutOneWay, 3, Weather::kCuts},
-      {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts, Family::kWithoutWitness},
       {"stop of the witness", &Faults::StopWitness, 5, Weather::kPromised, Family::kWithWitness},
       {"cut from the witness", &Faults::CutFromWitness, 4, Weather::kPromised, Family::kWithWitness},
       {"loss of a node for good", &Faults::LoseForGood, 2, Weather::kDisks, Family::kWithWitness},
@@ -270,13 +269,9 @@ void Faults::CheckSteadiness() {
   route_versions_.clear();
 }
 
-// The primary does not wait for the writes of a node that has left the mode. They arrive like those of gRPC.
 void Faults::CheckComplete(const Node& primary) {
-  const auto missing = [&] { return cluster_->history.FindMissing(primary.published().version_vector); };
-  const uint64_t limit_ms = run_->now_ms() + (std::exchange(has_left_mode_, false) ? kSettleMs : 0);
-  while (missing() != nullptr && run_->now_ms() < limit_ms) Wait(5);
   run_->Count("check complete");
-  if (const CallPtr call = missing())
+  if (const CallPtr call = cluster_->history.FindMissing(primary.published().version_vector))
     run_->Fail("complete", absl::StrCat("the primary lacks ", ToText(*call)));
 }
 
@@ -622,18 +617,6 @@ uint64_t Faults::Isolate(Node* victim) {
 uint64_t Faults::CutOneWay(Node* victim) {
   const uint64_t duration_ms = DrawCutMs(run_->setup.FailOverMs() + run_->setup.wait_ms);
   for (const auto& node : cluster_->nodes) CutPath(victim, node.get(), duration_ms);
-  return duration_ms;
-}
-
-uint64_t Faults::LeaveMode(Node* victim) {
-  const uint64_t duration_ms = DrawDurationMs() + 1000;
-  victim->Kill();
-  victim->Start(RedisMode::kIndependent);
-  has_left_mode_ = true;
-  run_->scheduler.AfterMs(duration_ms, [victim] {
-    victim->Kill();
-    victim->Start();
-  });
   return duration_ms;
 }
 

@@ -53,7 +53,6 @@ class Faults {
   uint64_t LoseSource(Node* victim);
   uint64_t Isolate(Node* victim);
   uint64_t CutOneWay(Node* victim);
-  uint64_t LeaveMode(Node* victim);
   // Only with a witness.
   uint64_t StopWitness(Node* victim);
   uint64_t CutFromWitness(Node* victim);
@@ -101,7 +100,6 @@ class Faults {
   std::vector<std::optional<uint64_t>> route_versions_;  // By node: the one that its route must keep.
   uint64_t witnesses_ = 1;                               // The number of URLs so far.
   bool is_changing_witness_ = false;
-  bool has_left_mode_ = false;  // Since the latest CheckComplete.
 };
 
 }  // namespace lamppost::kv::failover_sim

@@ -67,13 +67,12 @@ uint64_t Node::UnixUs() const {
 
 // The process and its faults.
 
-void Node::Start(RedisMode mode) {
+void Node::Start() {
   if (is_up()) return;
   const Setup& setup = run_->setup;
   failover_options_ = {.timeout_ms = run_->random.Pick({setup.timeout_min_ms, setup.timeout_max_ms}),
                        .wait_ms = setup.wait_ms};
-  run_->Log(NodeId(index_), " starts", mode == RedisMode::kPrimary ? "" : " as an independent node",
-            " with a timeout of ", failover_options_.timeout_ms, " ms");
+  run_->Log(NodeId(index_), " starts with a timeout of ", failover_options_.timeout_ms, " ms");
   ReplicaOptions options;
   options.node_id = NodeId(index_);
   options.cluster = "sim";
@@ -93,8 +92,7 @@ void Node::Start(RedisMode mode) {
   options.eviction = setup.eviction;
   options.undo_group_bytes = setup.undo_group_bytes;
   ++process_;
-  const auto failover = mode == RedisMode::kPrimary ? std::make_optional(failover_options_) : std::nullopt;
-  node_ = RawNode::Open(std::move(options), disk_.get(), failover, witness_url_).value();
+  node_ = RawNode::Open(std::move(options), disk_.get(), failover_options_, witness_url_).value();
   replica_ = node_->replica();
   failover_ = node_->failover();
   route_ = std::make_unique<PublishedRoute>();
@@ -418,9 +416,9 @@ void Node::Work(std::function<bool()> has_ended, std::optional<uint64_t> stuck_s
 
 void Node::StageGroup() {
   if (!is_first_group_) FeedFailover();
-  const uint64_t undone_keys = failover_ == nullptr ? 0 : failover_->status().undone_keys;
+  const uint64_t undone_keys = failover_->status().undone_keys;
   output_ = node_->Stage();
-  has_undone_ |= failover_ != nullptr && failover_->status().undone_keys > undone_keys;
+  has_undone_ |= failover_->status().undone_keys > undone_keys;
   route_->AddCommit(*node_);
   published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
   if (output_->batch.empty()) return CommitGroup();
@@ -518,7 +516,7 @@ void Node::RecordEviction(const Timestamp& write, const std::vector<std::string>
     call->commands.push_back({.kind = Command::Kind::kBlindDel, .key = key});
     cluster_->evicted_keys.insert(key);
   }
-  if (failover_ != nullptr && published_.route.kind != Route::Kind::kExecute)
+  if (published_.route.kind != Route::Kind::kExecute)
     run_->Fail("evicts", absl::StrCat(NodeId(index_), " evicts, although it runs no commands"));
   run_->Log(NodeId(index_), " evicts with ", ToText(*call), " as ", ToString(write));
   cluster_->history.Add({call, Tenure(published_.route.version), group_unix_ms_, write}, *run_);
@@ -617,7 +615,7 @@ void Node::ConsiderInterruptingUndo() {
   if (has_interrupted_undo_ || !run_->random.Percent(20)) return;
   has_interrupted_undo_ = true;
   After(run_->random.Below(500), Thread::kLinks, [this] {
-    if (is_stopping_ || failover_ == nullptr || !replica_->IsUndoing()) return;
+    if (is_stopping_ || !replica_->IsUndoing()) return;
     run_->Count("event a crash interrupts an undo");
     run_->setup.durability == Durability::kSync ? LosePower() : Kill();
     Start();
@@ -628,7 +626,6 @@ void Node::Publish(bool has_written) {
   const uint64_t changes = route_->changes();
   route_->Publish(*node_);
   if (is_first_group_ || route_->changes() != changes) published_.route = route_->route();
-  if (failover_ == nullptr) return;
   const std::optional<WitnessStatus>& witness = failover_->status().witness;
   published_.is_protected = witness && witness->problem.empty();
   const ElectionState& state = failover_->state();
@@ -825,7 +822,7 @@ void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t firs
 
 // A write may be undone as long as a member of its writer's in-sync set lacks it.
 void Node::CheckSweep(const std::string& key, const Timestamp& write) {
-  if (!run_->setup.KeepsDisks() || failover_ == nullptr || write.origin.node_id != NodeId(index_)) return;
+  if (!run_->setup.KeepsDisks() || write.origin.node_id != NodeId(index_)) return;
   const ElectionState& state = failover_->state();
   if (!cluster_->history.IsUnacknowledged(write) ||
       (state.role != Role::kPrimary && !replica_->HasUnconfirmed()))

@@ -59,7 +59,6 @@ enum class Thread { kDriver, kLinks, kPort, kFlushes };
 enum class Moment { kBeforeCommit, kBeforeSend, kAfterSend };
 // Whether a write waits while the replica is congested. A node's own writes, such as merges, cannot.
 enum class Patience { kWaits, kCannotWait };
-enum class RedisMode { kPrimary, kIndependent };
 
 // Whether a long commit works, or waits for the disk.
 enum class Commit { kMakesProgress, kIsStuck };
@@ -82,7 +81,7 @@ class Node {
   ~Node();
 
   // Faults.
-  void Start(RedisMode mode = RedisMode::kPrimary);
+  void Start();
   void Kill();
   void LosePower();
   // As SIGTERM. The process ends within kStopMs.
@@ -237,8 +236,8 @@ class Node {
 
   // The state of the process.
   std::unique_ptr<RawNode> node_;
-  Replica* replica_ = nullptr;    // These two are parts of node_.
-  Failover* failover_ = nullptr;  // Null in RedisMode::kIndependent.
+  Replica* replica_ = nullptr;  // These two are parts of node_.
+  Failover* failover_ = nullptr;
   std::unique_ptr<PublishedRoute> route_;
   FailoverOptions failover_options_;
   std::vector<uint64_t> ended_flushes_;

@@ -63,7 +63,7 @@ inline NodeIndex NodeOf(absl::string_view node_id) {
 enum class Weather {
   kPromised,  // Kills, stops, hangs, long steps, slowness, hand-overs, bursts, and power failures with sync.
   kDisks,     // Also any power failures, and full, empty or old disks. The promises must hold, too.
-  kCuts,      // Also cuts, and members without the mode.
+  kCuts,      // Also cuts.
   kChaos,     // All of these at any time, and narrow links.
 };
 

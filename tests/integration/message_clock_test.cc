@@ -79,8 +79,7 @@ class MessageClockTest : public ::testing::Test {
     }
     ASSERT_OK(WaitFor("the pair to be protected", 2 * kPatience, [&] {
       const auto status = a_.client()->Status();
-      return status.ok() && status->redis().in_sync_size() == 2 &&
-             status->redis().witness().named_size() == 2;
+      return status.ok() && status->pair().in_sync_size() == 2 && status->pair().witness().named_size() == 2;
     }));
   }
 

@@ -151,7 +151,7 @@ class DamageTest(ServerTest):
         node.data.rename(node.folder / "moved")
         node.start()
         wait_for("the pair to serve or to ask", lambda: node.roles().primary or
-                 all("loss" in each.redis_status() for each in (node, peer)))
+                 all("loss" in each.pair_status() for each in (node, peer)))
         if not node.roles().primary:
             peer.cli("hand-over", "--force", "--yes", peer.id)
         wait_until_in_sync(node, peer)

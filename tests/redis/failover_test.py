@@ -128,7 +128,7 @@ class KillTest(FailoverTest):
         wait_until_converged([a, b])
         self.assertEqual(survivor.pipeline("HMGET cart apples pears", "MGET hits lock"), [[b"1", b"2"], [b"11", None]])
         self.assertEqual([a.own_value("hits"), a.own_value("lock")], ["11", None])
-        self.assertEqual(int(a.redis_status()["undoneKeys"]), 3)
+        self.assertEqual(int(a.pair_status()["undoneKeys"]), 3)
         self.assertCountEqual([each["key"] for each in b.json("conflicts")["conflicts"]], ["cart", "hits", "lock"])
 
     def let_b_die_with_a_later_write(self, wait):
@@ -405,7 +405,7 @@ class StopTest(FailoverTest):
         change_mode(a)
         self.assertGreater(time.monotonic() - began_s, QUIET_S)
         for node, other, mode in (a, b, "REDIS_MODE_PRIMARY"), (b, a, "REDIS_MODE_INDEPENDENT"):
-            wait_for("the other mode", lambda node=node: node.redis_status().get("otherModeMembers"))
+            wait_for("the other mode", lambda node=node: node.pair_status().get("otherModeMembers"))
             status = node.json("status")["redis"]
             self.assertEqual((status["mode"], status["other_mode_members"]), (mode, [other.id]))
             self.assertEqual(node.call("SET", node.id, 1), "OK")

@@ -108,12 +108,12 @@ class LongTest(ServerTest):
             cable.limit(FAST)
             wait_until_in_sync(b)
             a.start()
-            wait_for("the undo to begin", lambda: int(a.redis_status().get("undoneKeys", 0)))
+            wait_for("the undo to begin", lambda: int(a.pair_status().get("undoneKeys", 0)))
             # The undo takes longer than the command.
             wait_for("the undo to end", lambda: a.json("status")["state"] != "NODE_STATE_FILLING", 10 * TIMEOUT_S)
             wait_until_in_sync(a, b)
             wait_until_converged([a, b])
-            self.assertEqual(int(a.redis_status()["undoneKeys"]), 150_000)
+            self.assertEqual(int(a.pair_status()["undoneKeys"]), 150_000)
             self.assertEqual((a.call("DBSIZE"), a.own_value("key:1")), (100_000, "v" * 200))
 
     def test_an_event_beyond_the_log_passes_a_catch_up_a_watch_and_a_full_sync(self):

@@ -37,16 +37,16 @@ class StatusTest(ServerTest):
         self.assertRegex(replica.cli("status"), rf"redis +{summary}last change +epoch ")
         self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status", exit_codes=VERDICTS),
                          rf"\nRedis at [AB],[AB]: {summary}")
-        self.assertEqual([node.metric("lamppost_kv_redis_primary") for node in (primary, replica)], [1, 0])
-        epoch = primary.metric("lamppost_kv_redis_epoch")
+        self.assertEqual([node.metric("lamppost_kv_pair_primary") for node in (primary, replica)], [1, 0])
+        epoch = primary.metric("lamppost_kv_pair_epoch")
         self.assertEqual(epoch, int(primary.json("status")["redis"]["epoch"]))
-        self.assertEqual(primary.metric(f'lamppost_kv_redis_in_sync{{node="{replica.id}"}}'), 1)
+        self.assertEqual(primary.metric(f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'), 1)
         self.assertFalse(any(value for name, value in primary.metrics().items() if "Heartbeat" in name))
 
         replica.stop()
         self.assertIn(f"in-sync set {primary.id}: ", primary.log())
-        self.assertEqual(primary.metrics()[f'lamppost_kv_redis_in_sync{{node="{replica.id}"}}'], 0)
-        self.assertGreater(primary.metric("lamppost_kv_redis_epoch"), epoch)
+        self.assertEqual(primary.metrics()[f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'], 0)
+        self.assertGreater(primary.metric("lamppost_kv_pair_epoch"), epoch)
 
     def test_a_node_is_joining_while_it_waits_for_a_member(self):
         primary, replica = primary_first(*self.start_pair())
@@ -124,7 +124,7 @@ class StatusTest(ServerTest):
         wait_until_in_sync(b)
         a.cli("fault", "clear")
         wait_until_in_sync(a, b)
-        self.assertGreater(sum(node.metric("lamppost_kv_redis_primaries_met_total") for node in nodes), 0)
+        self.assertGreater(sum(node.metric("lamppost_kv_pair_primaries_met_total") for node in nodes), 0)
 
     def test_an_undone_write_is_explained_and_can_be_restored(self):
         former, other = primary_first(*self.start_pair())
@@ -138,7 +138,7 @@ class StatusTest(ServerTest):
         start(former)
         wait_until_converged([former, other])
 
-        self.assertEqual(former.metric("lamppost_kv_redis_undone_keys_total"), 2)
+        self.assertEqual(former.metric("lamppost_kv_pair_undone_keys_total"), 2)
         self.assertRegex(other.cli("conflicts"), r"new .* after +- +\(no value\) +undo +open")
         self.assertRegex(other.cli("conflicts", "old"), r"undone .* after\n +restored .* before\n +a former primary")
         self.assertRegex(other.cli("explain", "old"), r"after  undone, back to  .* before  open")
@@ -243,7 +243,7 @@ class ThirdNodeTest(ServerTest):
                     node.start()
                 wait_for("A to hear B", lambda: any(peer.get("versionVector") for peer in
                                                     a.post(API + "KvService/Status")["peers"]))
-                wait_for("C to listen", c.redis_status)
+                wait_for("C to listen", c.pair_status)
                 if with_primary:
                     self.assertRegex(failure_of(a, "member", "add", c.address),
                                      f"cannot add C: {with_primary} has .*{self.BOTH_CHOICES}")
@@ -255,7 +255,7 @@ class ThirdNodeTest(ServerTest):
     def test_a_peer_that_has_never_answered_leaves_no_room_for_a_member(self):
         a = self.launch(RedisNode("A", "--peers", "127.0.0.1:1"))
         c = self.launch(RedisNode("C", "--peers", a.address))
-        wait_for("both to listen", lambda: a.redis_status() and c.redis_status())
+        wait_for("both to listen", lambda: a.pair_status() and c.pair_status())
         for address in c.address, "127.0.0.1:2":
             self.assertRegex(failure_of(a, "member", "add", address), self.BOTH_CHOICES)
 
@@ -263,7 +263,7 @@ class ThirdNodeTest(ServerTest):
         a = self.start_node()
         a.call("SET", "x", 1)
         b = self.launch(RedisNode("B", "--peers", a.address))
-        wait_for("B to listen", b.redis_status)
+        wait_for("B to listen", b.pair_status)
         a.cli("member", "add", b.address)
         wait_until_in_sync(a, b)
         self.assertEqual(b.own_value("x"), "1")

@@ -98,7 +98,7 @@ class SecretPairTest(ServerTest):
             for server in self.servers:
                 wait_for("the server to serve", lambda: Node.is_ready(server))
             for node in self.nodes:
-                wait_for("protection", lambda: node.metric("lamppost_kv_redis_witness_protected") and
+                wait_for("protection", lambda: node.metric("lamppost_kv_pair_witness_protected") and
                          self.info_of(node)["lamppost_in_sync"] == "A,B")
         primary = self.info_of(self.nodes[0])["lamppost_primary"]
         self.primary, self.replica = sorted(self.nodes, key=lambda node: node.id != primary)

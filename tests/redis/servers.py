@@ -71,11 +71,11 @@ class RedisNode(RedisPort, Node):
     def command(self):
         return [*super().command(), "--redis-port", self.redis_port]
 
-    def redis_status(self):
+    def pair_status(self):
         return self.post("lamppost.kv.v1.KvService/Status").get("redis", {})
 
     def roles(self):
-        status = self.redis_status()
+        status = self.pair_status()
         return Roles(status.get("primary"), int(status.get("epoch", 0)), set(status.get("inSync", [])))
 
     def own_value(self, key):

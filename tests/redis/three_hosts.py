@@ -108,7 +108,7 @@ class DataNode(OnHost, RedisNode):
         return [*super().command(), *(["--witness", self.witness_url] if self.witness_url else [])]
 
     def witness_status(self):
-        return self.redis_status().get("witness", {})
+        return self.pair_status().get("witness", {})
 
 
 def wait_until_protected(*nodes):

@@ -18,7 +18,7 @@ class TlsWitnessTest(TlsPairTest):
                                         *self.files_of("server-W")))
         self.primary, self.replica = self.start_tls_pair("--witness", self.witness.address)
         for node in (self.primary, self.replica):
-            wait_for("protection", lambda: node.metric("lamppost_kv_redis_witness_protected"))
+            wait_for("protection", lambda: node.metric("lamppost_kv_pair_witness_protected"))
 
     def run_as(self, name, node, *words):
         """Returns both outputs of the command line client."""

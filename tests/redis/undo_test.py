@@ -59,7 +59,7 @@ class LargeUndoTest(ServerTest):
         former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
         client.send(encode("FLUSHALL"))
         wait_for("the deletions", lambda: "keys" not in former.post(API + "KvService/Status"))
-        self.assertEqual(former.metric(f'lamppost_kv_redis_in_sync{{node="{other.id}"}}'), 1, "the timeout has passed")
+        self.assertEqual(former.metric(f'lamppost_kv_pair_in_sync{{node="{other.id}"}}'), 1, "the timeout has passed")
         former.kill()
         wait_until_in_sync(other)
 

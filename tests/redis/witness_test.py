@@ -18,7 +18,7 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait
 
 KV = "lamppost.kv.v1.KvService/"
 LEASE_S = 1
-METRIC = "lamppost_kv_redis_witness"
+METRIC = "lamppost_kv_pair_witness"
 
 
 def record_at(witness, cluster_id=""):

@@ -63,7 +63,7 @@ TEST_F(HostDefaultsTest, OwnIdentityReplacesTheToken) {
 
 TEST_F(HostDefaultsTest, SetupTakesListsAndIpv6Addresses) {
   const SetupRequest request = Good({"setup", "10.0.0.1,10.0.0.2:8001", "[fd00::1]"}).setup;
-  const absl::StatusOr<Layout> layout = Layout::Parse(request.hosts, "", 0);
+  const absl::StatusOr<Layout> layout = Layout::Parse(request.hosts, "", 0, /*is_pair=*/false);
   ASSERT_TRUE(layout.ok()) << layout.status();
   EXPECT_EQ(layout->Command(), "lamppost setup 10.0.0.1 10.0.0.2:8001 '[fd00::1]'");
 }

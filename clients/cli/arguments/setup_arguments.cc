@@ -5,11 +5,15 @@
 namespace lamppost::cli {
 
 void AddSetupVerb(CLI::App* app, SetupRequest* request) {
-  CLI::App* setup = app->add_subcommand("setup", "Set this host up as a part of a cluster, with TLS");
+  CLI::App* setup = app->add_subcommand("setup", "Set this host up as a part of a cluster or pair, with TLS");
   CLI::Option* hosts = setup->add_option(
       "HOST", request->hosts,
       "The addresses of the nodes A, B and so on, with :PORT unless that is 8000 [as installed]");
   hosts->delimiter(',');  // As in --node and --peers.
+  setup
+      ->add_flag("--pair", request->is_pair,
+                 "Let one of at most two nodes be the primary; --witness and --redis-port imply it")
+      ->needs(hosts);
   setup->add_option("--witness", request->witness, "Let the witness at this third host protect the two nodes")
       ->type_name("HOST")
       ->needs(hosts);

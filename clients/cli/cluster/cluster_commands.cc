@@ -296,23 +296,16 @@ Cell NodeState(const kv::v1::StatusResponse& status) {
               status.state() == kv::v1::NODE_STATE_SERVING ? Style::kGood : Style::kBad);
 }
 
-// "primary A, epoch 3, in sync A,B", "no primary, epoch 3, formerly in sync A,B" or "independent".
-Cell RedisSummary(const kv::v1::StatusResponse& status) {
-  const kv::v1::RedisStatus& redis = status.redis();
-  const bool has_primary_mode = redis.mode() == kv::v1::REDIS_MODE_PRIMARY;
-  std::string text = redis.primary().empty() ? "no primary" : absl::StrCat("primary ", redis.primary());
-  if (!has_primary_mode) text = EnumWord(redis.mode());
-  if (!redis.other_mode_members().empty()) {
-    absl::StrAppend(&text, "; the mode differs at ", absl::StrJoin(redis.other_mode_members(), ","));
-    return Cell(Printable(text), Style::kBad);
-  }
-  if (!has_primary_mode) return text;
-  if (!redis.in_sync().empty())
-    absl::StrAppend(&text, ", epoch ", redis.epoch(),
-                    redis.primary().empty() ? ", formerly in sync " : ", in sync ",
-                    absl::StrJoin(redis.in_sync(), ","));
-  const Style style = redis.in_sync_size() > status.peers_size() ? Style::kGood : Style::kBusy;
-  return Cell(Printable(text), redis.primary().empty() ? Style::kBad : style);
+// "primary A, epoch 3, in sync A,B" or "no primary, epoch 3, formerly in sync A,B".
+Cell PairSummary(const kv::v1::StatusResponse& status) {
+  const kv::v1::PairStatus& pair = status.pair();
+  std::string text = pair.primary().empty() ? "no primary" : absl::StrCat("primary ", pair.primary());
+  if (!pair.in_sync().empty())
+    absl::StrAppend(&text, ", epoch ", pair.epoch(),
+                    pair.primary().empty() ? ", formerly in sync " : ", in sync ",
+                    absl::StrJoin(pair.in_sync(), ","));
+  const Style style = pair.in_sync_size() > status.peers_size() ? Style::kGood : Style::kBusy;
+  return Cell(Printable(text), pair.primary().empty() ? Style::kBad : style);
 }
 
 // "http://w:8000 names A,B; either node may fail", or the same with the problem. The URL is "none" if only
@@ -333,10 +326,10 @@ std::string WitnessNotes(const std::vector<NodeStatus>& nodes) {
   std::map<std::string, std::vector<std::string>> problems;  // With the nodes that report each.
   std::map<std::string, std::vector<std::string>> protections;
   for (const NodeStatus& node : nodes) {
-    const kv::v1::RedisStatus& redis = node.result.response.redis();
-    if (!node.result.ok() || !redis.has_witness()) continue;
-    auto& views = redis.witness().problem().empty() ? protections : problems;
-    views[WitnessSummary(redis.witness()).text].push_back(Printable(node.result.response.node_id()));
+    const kv::v1::PairStatus& pair = node.result.response.pair();
+    if (!node.result.ok() || !pair.has_witness()) continue;
+    auto& views = pair.witness().problem().empty() ? protections : problems;
+    views[WitnessSummary(pair.witness()).text].push_back(Printable(node.result.response.node_id()));
   }
   std::string notes;
   for (const auto& [view, node_ids] : problems.empty() ? protections : problems) {
@@ -380,9 +373,9 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("node"), absl::StrCat(Printable(status.node_id()), " at ", address)});
   table.Add({Title("state"), NodeState(status)});
   table.Add({Title("health"), HealthSummary(status)});
-  if (status.has_redis()) table.Add({Title("redis"), RedisSummary(status)});
-  if (status.redis().has_witness()) table.Add({Title("witness"), WitnessSummary(status.redis().witness())});
-  if (!status.redis().detail().empty()) table.Add({Title("last change"), Printable(status.redis().detail())});
+  if (status.has_pair()) table.Add({Title("pair"), PairSummary(status)});
+  if (status.pair().has_witness()) table.Add({Title("witness"), WitnessSummary(status.pair().witness())});
+  if (!status.pair().detail().empty()) table.Add({Title("last change"), Printable(status.pair().detail())});
   table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
   table.Add({Title("clock"), ClockText(status)});
   table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
@@ -425,7 +418,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
              Title("KEYS"), Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"),
              Title("ADDRESS")});
   std::string notes;
-  std::map<std::string, std::vector<std::string>> redis_views;  // With the nodes that share each.
+  std::map<std::string, std::vector<std::string>> pair_views;  // With the nodes that share each.
   for (const NodeStatus& node : nodes) {
     if (!node.result.ok()) {
       table.Add({"?", Cell("no answer", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
@@ -434,7 +427,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
       continue;
     }
     const kv::v1::StatusResponse& status = node.result.response;
-    if (status.has_redis()) redis_views[RedisSummary(status).text].push_back(Printable(status.node_id()));
+    if (status.has_pair()) pair_views[PairSummary(status).text].push_back(Printable(status.node_id()));
     if (!status.damage().empty() || !status.set_aside().empty())
       absl::StrAppend(&notes, node.address, ": has a damaged store; see the status of this node alone\n");
     if (status.disk_nearly_full())
@@ -445,8 +438,8 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
                RoundedByteSize(status.store_bytes()), Printable(status.content_hash().substr(0, kHashDigits)),
                absl::StrCat(status.stable()), node.address});
   }
-  for (const auto& [view, node_ids] : redis_views)
-    absl::StrAppend(&notes, "Redis at ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
+  for (const auto& [view, node_ids] : pair_views)
+    absl::StrAppend(&notes, "Pair at ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
   return absl::StrCat(table.Render(colour), notes, WitnessNotes(nodes));
 }
 
@@ -590,19 +583,19 @@ int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::stri
   absl::Time end = absl::InfiniteFuture();
   while (context->RemainingMs().value_or(INT64_MAX) > kPollMs && absl::Now() < end) {
     const StatusResult result = client->Status({context->RemainingMs()});
-    const kv::v1::RedisStatus& redis = result.response.redis();
-    if (redis.primary() == node_id) {
+    const kv::v1::PairStatus& pair = result.response.pair();
+    if (pair.primary() == node_id) {
       success = result.response;
       end = std::min(end, absl::Now() + kSyncWait);
-      if (std::ranges::count(redis.in_sync(), former.node_id) > 0) break;
+      if (std::ranges::count(pair.in_sync(), former.node_id) > 0) break;
     }
-    if (result.ok()) why = absl::StrCat(former.node_id, " reports: ", redis.detail());
+    if (result.ok()) why = absl::StrCat(former.node_id, " reports: ", pair.detail());
     absl::SleepFor(absl::Milliseconds(kPollMs));
   }
   if (success) {
     const bool is_raw = context->arguments().format == OutputFormat::kRaw;
-    return context->Print(*success, is_raw ? Printable(node_id) + "\n"
-                                           : absl::StrCat("OK ", RedisSummary(*success).text, "\n"));
+    return context->Print(
+        *success, is_raw ? Printable(node_id) + "\n" : absl::StrCat("OK ", PairSummary(*success).text, "\n"));
   }
   return context->Report(
       Failure{MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kNotPrimary,
@@ -653,16 +646,16 @@ absl::StatusOr<Survivor> FindSurvivor(Context* context, const std::string& node_
 // The survivor cannot tell a cut from a lost peer, but this command may reach both sides of the cut. After a
 // loss, the peer may run, as long as it waits, too.
 absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& survivor) {
-  // A node without a primary rejects the force itself.
-  if (survivor.redis().mode() != kv::v1::REDIS_MODE_PRIMARY) return absl::OkStatus();
+  // A node of a cluster rejects the force itself.
+  if (!survivor.has_pair()) return absl::OkStatus();
   for (const kv::v1::PeerStatus& peer : survivor.peers()) {
     const absl::StatusOr<Address> address = ParseAddress(peer.address());
     if (!address.ok()) continue;
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
     if (!IsAnswerOfPeer(result, survivor, peer)) continue;
-    const std::string& to_force = result.response.redis().loss().node_to_force();
-    if (survivor.redis().has_loss() && to_force == survivor.node_id()) continue;
+    const std::string& to_force = result.response.pair().loss().node_to_force();
+    if (survivor.pair().has_loss() && to_force == survivor.node_id()) continue;
     if (to_force == node_id) {
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
                        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id,
@@ -679,9 +672,9 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
 
 std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   const std::string node_id = Printable(survivor.node_id());
-  if (survivor.redis().loss().node_to_force() == survivor.node_id()) {
+  if (survivor.pair().loss().node_to_force() == survivor.node_id()) {
     return absl::StrCat(
-        "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.redis().loss().description()),
+        "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.pair().loss().description()),
         ".\nAfterwards, raise the counters from which your application takes its ids. If the lost store "
         "turns up later, do not start a node with it; 'lamppost rescue' finds the writes that only it "
         "has.\n");
@@ -692,7 +685,7 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
       "given twice.\n");
   if (survivor.keys() == 0)
     absl::StrAppend(&warning, node_id, " has no keys, so it would serve an empty database.\n");
-  const auto& named = survivor.redis().witness().named();
+  const auto& named = survivor.pair().witness().named();
   if (named.size() == 1 && named[0] != survivor.node_id()) {
     const std::string peer_id = Printable(named[0]);
     absl::StrAppend(&warning, "The witness names only ", peer_id, ", so ", peer_id, " has served without ",
@@ -735,14 +728,14 @@ int RunHandOver(Context* context) {
     return context->Report(successor.status());
   const StatusResult status = context->MakeClient()->Status({context->RemainingMs()});
   if (!status.ok()) return context->Report(FailureOf(status));
-  const kv::v1::RedisStatus& redis = status.response.redis();
-  const std::string& primary = redis.primary();
-  if (primary.empty() && redis.mode() == kv::v1::REDIS_MODE_PRIMARY) {
+  const kv::v1::PairStatus& pair = status.response.pair();
+  const std::string& primary = pair.primary();
+  if (primary.empty() && status.response.has_pair()) {
     return context->Report(MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
                                      absl::StrCat("cannot hand over: ", status.response.node_id(),
-                                                  " has no primary, and reports: ", redis.detail())));
+                                                  " has no primary, and reports: ", pair.detail())));
   }
-  // In another mode, the answering node gives the reason.
+  // In a cluster, the answering node gives the reason.
   const absl::StatusOr<DirectoryEntry> asked =
       directory->Find(primary.empty() ? status.response.node_id() : primary);
   if (!asked.ok()) return context->Report(asked.status());

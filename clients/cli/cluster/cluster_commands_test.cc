@@ -147,11 +147,10 @@ class FakeStatusService final : public kv::v1::KvService::Service {
   grpc::Status Status(grpc::ServerContext*, const kv::v1::StatusRequest*,
                       kv::v1::StatusResponse* response) override {
     response->set_node_id("A");
-    kv::v1::RedisStatus* const redis = response->mutable_redis();
-    redis->set_mode(kv::v1::REDIS_MODE_PRIMARY);
-    redis->set_detail("may not serve");
-    redis->mutable_witness()->set_url("http://w:1");
-    redis->mutable_witness()->add_named("B");
+    kv::v1::PairStatus* const pair = response->mutable_pair();
+    pair->set_detail("may not serve");
+    pair->mutable_witness()->set_url("http://w:1");
+    pair->mutable_witness()->add_named("B");
     return grpc::Status::OK;
   }
 };
@@ -463,7 +462,7 @@ TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
   std::vector<NodeStatus> nodes(2);
   for (NodeStatus& node : nodes) {
     node.result.response = ExampleStatus();
-    kv::v1::WitnessStatus* const witness = node.result.response.mutable_redis()->mutable_witness();
+    kv::v1::WitnessStatus* const witness = node.result.response.mutable_pair()->mutable_witness();
     witness->set_url("http://w:1");
     witness->set_answers(true);
     for (const char* const node_id : {"A", "B"}) witness->add_named(node_id);
@@ -474,7 +473,7 @@ TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
   EXPECT_THAT(FormatStatus(second, "h:2", Colour::kOff), claims_protection);
   EXPECT_THAT(FormatStatuses(nodes, Colour::kOff), claims_protection);
 
-  second.mutable_redis()->mutable_witness()->set_problem("the nodes are not in sync");
+  second.mutable_pair()->mutable_witness()->set_problem("the nodes are not in sync");
   const std::string text = FormatStatuses(nodes, Colour::kOff);
   EXPECT_THAT(text,
               HasSubstr("Witness at B: http://w:1 names A,B; unprotected: the nodes are not in sync\n"));
@@ -486,7 +485,7 @@ TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
 
 TEST(WitnessFormatTest, ShowsThatOnlyThePeerHasAWitness) {
   kv::v1::StatusResponse status = ExampleStatus();
-  status.mutable_redis()->mutable_witness()->set_problem("B has a witness");
+  status.mutable_pair()->mutable_witness()->set_problem("B has a witness");
   EXPECT_THAT(FormatStatus(status, "h:1", Colour::kOff), HasSubstr(" none; unprotected: B has a witness\n"));
 }
 

@@ -64,7 +64,7 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
   const client::Result<kv::v1::StatusResponse> status = client::Client(std::move(options)).Status();
   if (!status.ok()) return status.status;
   return ServerFacts{status.response.node_id(), status.response.has_redis(),
-                     status.response.redis().has_witness()};
+                     status.response.pair().has_witness(), status.response.has_pair()};
 }
 
 client::IpAddresses OwnAddresses() {

@@ -35,7 +35,7 @@ bool IsWitnessAnswer(const NodeStatus& node) {
   const kv::v1::StatusResponse& status = node.result.response;
   const bool has_its_id =
       status.node_id() == kWitnessId || status.node_id() == "witness";  // As in the chart.
-  return node.result.ok() && has_its_id && status.peers().empty() && !status.has_redis();
+  return node.result.ok() && has_its_id && status.peers().empty() && !status.has_pair();
 }
 
 // The answers of the nodes, arranged by member. The answers must outlive this object.
@@ -92,9 +92,8 @@ class ClusterPicture {
       return each.to == name && each.IsReached() && !each.peer->impaired();
     });
   }
-  bool HasPrimaryMode() const {
-    return absl::c_any_of(answers_,
-                          [](auto* status) { return status->redis().mode() == kv::v1::REDIS_MODE_PRIMARY; });
+  bool IsPair() const {
+    return absl::c_any_of(answers_, [](auto* status) { return status->has_pair(); });
   }
   bool HasInjectedFaults() const {
     return absl::c_any_of(answers_, [](auto* status) { return status->link_faults() > 0; });
@@ -106,7 +105,7 @@ class ClusterPicture {
   NodeNames members_;
 };
 
-// | a member that   | serves if it    | and, in the Redis mode primary, if |
+// | a member that   | serves if it    | and, in a pair, if                 |
 // | has answered    | accepts writes  | it names itself as the primary     |
 // | has not         | seems fit       | a peer passes its clients on to it |
 bool IsServing(const ClusterPicture& cluster, const std::string& name) {
@@ -114,21 +113,21 @@ bool IsServing(const ClusterPicture& cluster, const std::string& name) {
   if (own != nullptr) {
     return own->state() == kv::v1::NODE_STATE_SERVING &&
            own->write_refusal() == kv::v1::WRITE_REFUSAL_UNSPECIFIED &&
-           (!cluster.HasPrimaryMode() || own->redis().primary() == name);
+           (!cluster.IsPair() || own->pair().primary() == name);
   }
   const auto follows = [&](const kv::v1::StatusResponse* status) {
-    return status->redis().primary() == name && status->state() != kv::v1::NODE_STATE_UNRESPONSIVE;
+    return status->pair().primary() == name && status->state() != kv::v1::NODE_STATE_UNRESPONSIVE;
   };
-  return cluster.SeemsFit(name) && (!cluster.HasPrimaryMode() || absl::c_any_of(cluster.answers(), follows));
+  return cluster.SeemsFit(name) && (!cluster.IsPair() || absl::c_any_of(cluster.answers(), follows));
 }
 
 bool WaitsForPrimary(const kv::v1::StatusResponse& status) {
-  return status.redis().mode() == kv::v1::REDIS_MODE_PRIMARY && status.redis().primary().empty();
+  return status.has_pair() && status.pair().primary().empty();
 }
 
 // Returns why the witness does not let a waiting node serve alone, or an empty text.
 std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
-  const kv::v1::WitnessStatus& witness = status.redis().witness();
+  const kv::v1::WitnessStatus& witness = status.pair().witness();
   if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
@@ -138,8 +137,8 @@ std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
 // A witness lets a node serve alone only if the node has all acknowledged writes. A force overrides the
 // witness, and damage can destroy writes that no other node has.
 bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
-  return primary != nullptr && primary->redis().in_sync_size() == 1 &&
-         !primary->redis().witness().url().empty() && !primary->redis().witness().forced() &&
+  return primary != nullptr && primary->pair().in_sync_size() == 1 &&
+         !primary->pair().witness().url().empty() && !primary->pair().witness().forced() &&
          primary->damage().empty() && primary->set_aside().empty();
 }
 
@@ -154,7 +153,6 @@ class FindingSearch {
   std::vector<Verdict::Finding> Run() && {
     ForEachAnswer(&FindingSearch::FindLoss);
     ForEachAnswer(&FindingSearch::FindImpairment);
-    ForEachAnswer(&FindingSearch::FindTooManyMembers);
     FindRejections();
     FindGivenUpMembers();
     FindLostMembers();
@@ -162,7 +160,7 @@ class FindingSearch {
     FindStrangers();
     ForEachAnswer(&FindingSearch::FindStart);
     FindDifferences();
-    ForEachAnswer(&FindingSearch::FindWrongRedisSetUp);
+    ForEachAnswer(&FindingSearch::FindSilentWitness);
     // Each of the findings above can cause these.
     if (findings_.empty()) ForEachAnswer(&FindingSearch::FindUnreadyFailover);
     if (findings_.empty()) FindImpairedPeers();
@@ -191,8 +189,8 @@ class FindingSearch {
   }
 
   void FindLoss(const kv::v1::StatusResponse& status) {
-    if (!status.redis().has_loss()) return;
-    Add({status.redis().loss().description(),
+    if (!status.pair().has_loss()) return;
+    Add({status.pair().loss().description(),
          "A force accepts the loss. First read 'A disk is lost with writes' in docs/two-hosts.md."});
   }
 
@@ -218,17 +216,6 @@ class FindingSearch {
       Add({absl::StrCat("the data of ", id, " has reached its limit, so writes fail with OOM"),
            "Delete keys, or raise --redis-maxmemory; see 'Eviction' in docs/redis.md."});
     }
-  }
-
-  // A peer without an id has never answered, and may be the node's own address.
-  void FindTooManyMembers(const kv::v1::StatusResponse& status) {
-    const auto is_known = [](const kv::v1::PeerStatus& peer) { return !peer.node_id().empty(); };
-    if (status.redis().mode() != kv::v1::REDIS_MODE_PRIMARY || absl::c_count_if(status.peers(), is_known) < 2)
-      return;
-    Add({"the cluster has more than the two members that the Redis fail-over serves",
-         "Keep two with 'lamppost member remove', or give every node --redis-mode independent; see 'More "
-         "than "
-         "two nodes' in docs/failover.md."});
   }
 
   static bool IsRejection(const Report& report) { return report.peer->state() == kv::v1::PEER_STATE_REFUSED; }
@@ -343,13 +330,9 @@ class FindingSearch {
     }
   }
 
-  void FindWrongRedisSetUp(const kv::v1::StatusResponse& status) {
-    const kv::v1::RedisStatus& redis = status.redis();
-    if (!redis.other_mode_members().empty()) {
-      Add({"the members have different Redis modes, so they do not act as one Redis",
-           "Give all of them --redis-port and the same --redis-mode."});
-    }
-    if (redis.has_witness() && !redis.witness().answers()) AddWitnessProblem(redis.witness());
+  void FindSilentWitness(const kv::v1::StatusResponse& status) {
+    const kv::v1::PairStatus& pair = status.pair();
+    if (pair.has_witness() && !pair.witness().answers()) AddWitnessProblem(pair.witness());
   }
 
   void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
@@ -357,19 +340,19 @@ class FindingSearch {
   }
 
   void FindUnreadyFailover(const kv::v1::StatusResponse& status) {
-    const kv::v1::RedisStatus& redis = status.redis();
+    const kv::v1::PairStatus& pair = status.pair();
     const std::string& id = status.node_id();
     NodeNames outside = cluster_.members();
-    for (const std::string& name : redis.in_sync()) outside.erase(name);
+    for (const std::string& name : pair.in_sync()) outside.erase(name);
     if (WaitsForPrimary(status)) {
       Add({id + " has no primary yet", "If this lasts, see 'last change' in its 'lamppost status'."});
     } else if (status.state() == kv::v1::NODE_STATE_UNRESPONSIVE) {
       Add({id + " is unresponsive", "Check its disk and its processors, and read its log."});
-    } else if (redis.mode() == kv::v1::REDIS_MODE_PRIMARY && !outside.empty()) {
+    } else if (status.has_pair() && !outside.empty()) {
       Add({WithVerb(outside, "is", "are") + " not in sync with the primary",
            "If this lasts, check the disks, and see 'last change' in the primary's 'lamppost status'."});
-    } else if (!redis.witness().problem().empty()) {
-      AddWitnessProblem(redis.witness());
+    } else if (!pair.witness().problem().empty()) {
+      AddWitnessProblem(pair.witness());
     } else if (status.state() != kv::v1::NODE_STATE_SERVING) {
       Add({id + " is not ready yet", kWait});
     }
@@ -452,11 +435,11 @@ std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& servi
   NodeNames replicas = cluster.members();
   if (replicas.size() == 1)
     return Enumerate(replicas) + " serves as the only node, so only a backup survives the loss of its disk";
-  if (!cluster.HasPrimaryMode()) return Enumerate(replicas) + " serve and are in sync";
+  if (!cluster.IsPair()) return Enumerate(replicas) + " serve and are in sync";
   replicas.erase(*serving.begin());
   const std::string roles =
       absl::StrCat(*serving.begin(), " serves, ", Enumerate(replicas), " is in sync, and ");
-  if (cluster.answers().front()->redis().has_witness()) return roles + "the witness lets either go on alone";
+  if (cluster.answers().front()->pair().has_witness()) return roles + "the witness lets either go on alone";
   return roles + "any node may fail, but a cut would make two primaries, because there is no witness";
 }
 
@@ -469,15 +452,15 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
   }
   if (serving.empty()) {
     for (const kv::v1::StatusResponse* status : cluster.answers()) {
-      if (!status->redis().has_loss()) continue;
+      if (!status->pair().has_loss()) continue;
       return absl::StrCat(WithVerb(waiting, "waits", "wait"),
                           " for what is missing, or for 'lamppost hand-over --force ",
-                          status->redis().loss().node_to_force(), "'");
+                          status->pair().loss().node_to_force(), "'");
     }
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
     return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);
   }
-  if (cluster.HasPrimaryMode() && serving.size() > 1)
+  if (cluster.IsPair() && serving.size() > 1)
     return Enumerate(serving) + " each serve as a primary, so their clients can get the same lock, id or job";
   std::string text = WithVerb(serving, "serves", "serve");
   const bool is_complete = IsAloneWithEveryWrite(cluster.AnswerOf(*serving.begin()));
@@ -524,7 +507,7 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
     if (own != nullptr && WaitsForPrimary(*own)) waiting.insert(name);
   }
   verdict.findings = FindingSearch(&cluster).Run();
-  const bool has_two_primaries = cluster.HasPrimaryMode() && serving.size() > 1;
+  const bool has_two_primaries = cluster.IsPair() && serving.size() > 1;
   if (!serving.empty()) {
     verdict.level = has_two_primaries || std::ranges::any_of(verdict.findings, &Verdict::Finding::is_danger)
                         ? Verdict::Level::kUnsafe

@@ -37,7 +37,7 @@ struct Verdict {
   // escape it for a terminal.
   std::string sentence;
   std::vector<Finding> findings;  // The most urgent first.
-  // The ids of the nodes that run the application's commands, and of those whose Redis clients wait for a
+  // The ids of the nodes that run the application's commands, and of those whose clients wait for a
   // primary. A replica that passes its clients on is in neither list.
   std::vector<std::string> serving;
   std::vector<std::string> waiting;

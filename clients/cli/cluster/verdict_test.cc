@@ -35,13 +35,11 @@ class VerdictTest : public ::testing::Test {
   static void Merge(const std::string& text, google::protobuf::Message* message) {
     EXPECT_TRUE(google::protobuf::TextFormat::MergeFromString(text, message)) << text;
   }
-  static std::string Redis(const std::string& fields) {
-    return absl::StrCat(" redis { mode: REDIS_MODE_PRIMARY ", fields, " }");
-  }
+  static std::string Pair(const std::string& fields) { return absl::StrCat(" pair { ", fields, " }"); }
   static std::string Sentence(const std::vector<NodeStatus>& nodes) { return JudgeCluster(nodes).sentence; }
 
   static constexpr char kLost[] = "state: PEER_STATE_DOWN health: HEALTH_UNREACHABLE ";
-  const std::string in_sync_ = Redis("primary: 'A' in_sync: ['A', 'B']");
+  const std::string in_sync_ = Pair("primary: 'A' in_sync: ['A', 'B']");
 };
 
 TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
@@ -58,7 +56,8 @@ TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
 
 TEST_F(VerdictTest, NamesAReachedLimitOfTheDataAndLimitsThatDiffer) {
   const auto sentence_with = [&](const std::string& of_a) {
-    return Sentence({Answer('A', "B", in_sync_ + Redis(of_a)), Answer('B', "A", in_sync_)});
+    return Sentence(
+        {Answer('A', "B", in_sync_ + " redis { " + of_a + " }"), Answer('B', "A", in_sync_ + " redis {}")});
   };
   EXPECT_EQ(sentence_with("maxmemory_reached: true"),
             "Served, but not safe: the data of A has reached its limit, so writes fail with OOM; A serves.");
@@ -70,7 +69,7 @@ TEST_F(VerdictTest, NamesAReachedLimitOfTheDataAndLimitsThatDiffer) {
 TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {
   const auto sentence_with = [&](uint64_t limit_mib, uint64_t free_mib_at_b) {
     const auto status = [&](uint64_t free_mib) {
-      return absl::StrCat(in_sync_, Redis(absl::StrCat("maxmemory_bytes: ", limit_mib << 20)),
+      return absl::StrCat(in_sync_, " redis { maxmemory_bytes: ", limit_mib << 20, " }",
                           " store_bytes: ", 20 << 20, " disk_reserve_bytes: ", 64 << 20,
                           " disk_free_bytes: ", free_mib << 20);
     };
@@ -139,7 +138,7 @@ TEST_F(VerdictTest, NamesEachCutOnce) {
 
 TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
   const auto alone = [](const std::string& witness) {
-    return Sentence({Answer('A', "B", Redis("primary: 'A' in_sync: 'A' " + witness), kLost)});
+    return Sentence({Answer('A', "B", Pair("primary: 'A' in_sync: 'A' " + witness), kLost)});
   };
   const std::string start = "Served, but not safe: B is down or cut off; A serves";
   EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' }"), start + ", and nothing is lost.");
@@ -149,7 +148,7 @@ TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
 
 TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
   const std::string waiting =
-      "state: NODE_STATE_JOINING" + Redis("loss { description: 'A has lost its store' node_to_force: 'B' }");
+      "state: NODE_STATE_JOINING" + Pair("loss { description: 'A has lost its store' node_to_force: 'B' }");
   EXPECT_EQ(Sentence({Answer('A', "B", waiting), Answer('B', "A", waiting)}),
             "Not served: A has lost its store; A and B wait for what is missing, or for "
             "'lamppost hand-over --force B'.");
@@ -160,9 +159,9 @@ TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
     const Verdict verdict = JudgeCluster(nodes);
     return verdict.level == Verdict::Level::kUnsafe ? verdict.findings.at(0).text : verdict.sentence;
   };
-  EXPECT_EQ(first_finding({Answer('A', "B", Redis("primary: 'A' in_sync: 'A'"))}),
+  EXPECT_EQ(first_finding({Answer('A', "B", Pair("primary: 'A' in_sync: 'A'"))}),
             "B is not in sync with the primary");
-  EXPECT_EQ(first_finding({Answer('A', "B", in_sync_ + Redis("witness { answers: true problem: 'why' }"))}),
+  EXPECT_EQ(first_finding({Answer('A', "B", in_sync_ + Pair("witness { answers: true problem: 'why' }"))}),
             "why");
   EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_BEHIND lead_ms: 5000")}),
             "A is behind by 5s");
@@ -170,11 +169,6 @@ TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
             "A and B have the same writes, but different data");
   EXPECT_EQ(first_finding({Answer('A', "B", "", "clock_offset_ms: -1500")}),
             "the wall clocks of A and B differ by more than a second");
-  EXPECT_THAT(first_finding({Answer('A', "B", "redis { other_mode_members: 'B' }")}),
-              ::testing::StartsWith("the members have different Redis modes"));
-  EXPECT_EQ(first_finding({Answer('A', "BC", Redis(""), kLost)}),
-            "Not served: the cluster has more than the two members that the Redis fail-over serves; A waits "
-            "for a primary.");
   EXPECT_EQ(first_finding({Answer('A', ""), Answer('B', "")}), "A does not know B as a member");
   EXPECT_EQ(
       first_finding({Answer('A', "B", "",

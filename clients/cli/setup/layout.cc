@@ -38,14 +38,19 @@ std::string ShellWordOf(const Address& address) {
 }  // namespace
 
 absl::StatusOr<Layout> Layout::Parse(const std::vector<std::string>& hosts, absl::string_view witness,
-                                     int redis_port) {
+                                     int redis_port, bool is_pair) {
   if (hosts.empty() || hosts.size() > kSetupNodesMax)
     return absl::InvalidArgumentError(absl::StrCat("name the addresses of 1 to ", kSetupNodesMax, " hosts"));
-  if (!witness.empty() && (hosts.size() != 2 || redis_port == 0)) {
-    return absl::InvalidArgumentError(
-        "a witness decides which of two nodes serves Redis clients; name two hosts and --redis-port");
-  }
+  if (!witness.empty() && hosts.size() != 2)
+    return absl::InvalidArgumentError("a witness decides which of two nodes serves; name two hosts");
   Layout layout;
+  layout.is_pair = is_pair || !witness.empty() || redis_port != 0;
+  if (layout.is_pair && hosts.size() > 2) {
+    return absl::InvalidArgumentError(
+        "a pair has only two nodes; name two hosts, and a third one with --witness. For a cluster, omit "
+        "--pair and "
+        "--redis-port");
+  }
   layout.redis_port = redis_port;
   for (const std::string& host : hosts) {
     absl::StatusOr<Server> node = ParseServer({static_cast<char>('A' + layout.nodes.size())}, host);
@@ -77,6 +82,7 @@ std::vector<Server> Layout::Servers() const {
 std::string Layout::Command() const {
   std::string command = "lamppost setup";
   for (const Server& node : nodes) absl::StrAppend(&command, " ", ShellWordOf(node.address));
+  if (is_pair && !witness && redis_port == 0) absl::StrAppend(&command, " --pair");
   if (witness) absl::StrAppend(&command, " --witness ", ShellWordOf(witness->address));
   if (redis_port != 0) absl::StrAppend(&command, " --redis-port ", redis_port);
   return command;

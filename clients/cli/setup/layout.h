@@ -26,9 +26,10 @@ struct Server {
 
 struct Layout {
   // Parses addresses of the form HOST or HOST:PORT; the default port is 8000. The nodes get the ids A, B and
-  // so on. `witness` may be empty. INVALID_ARGUMENT if the addresses cannot form a cluster.
+  // so on. `witness` may be empty. A witness or a Redis port implies a pair. INVALID_ARGUMENT if the
+  // addresses do not fit the shape.
   static absl::StatusOr<Layout> Parse(const std::vector<std::string>& hosts, absl::string_view witness,
-                                      int redis_port);
+                                      int redis_port, bool is_pair);
 
   // Returns the nodes, and then the witness.
   std::vector<Server> Servers() const;
@@ -38,6 +39,7 @@ struct Layout {
   std::vector<Server> nodes;
   std::optional<Server> witness;
   int redis_port = 0;  // 0: the nodes serve no Redis clients.
+  bool is_pair = false;
 };
 
 }  // namespace lamppost::cli

@@ -18,6 +18,7 @@ namespace {
 constexpr char kDataFolder[] = "/var/lib/lamppost";
 constexpr char kPortSetting[] = "LAMPPOST_KV_PORT";
 constexpr char kPeersSetting[] = "LAMPPOST_KV_PEERS";
+constexpr char kPairSetting[] = "LAMPPOST_KV_PAIR";
 constexpr char kRedisPortSetting[] = "LAMPPOST_KV_REDIS_PORT";
 constexpr char kWitnessSetting[] = "LAMPPOST_KV_WITNESS";
 // Marks the settings whose --peers are all nodes, in the order of their ids.
@@ -59,9 +60,11 @@ absl::StatusOr<std::optional<Installation>> FindInstallation(SetupHost* host) {
 absl::StatusOr<Layout> LayoutOf(Installation node) {
   int redis_port = 0;
   if (!absl::SimpleAtoi(node.settings[kRedisPortSetting], &redis_port)) redis_port = 0;
+  bool is_pair = false;
+  if (!absl::SimpleAtob(node.settings[kPairSetting], &is_pair)) is_pair = false;
   const absl::StatusOr<Layout> layout =
       Layout::Parse(absl::StrSplit(node.settings[kPeersSetting], ',', absl::SkipEmpty()),
-                    node.settings[kWitnessSetting], redis_port);
+                    node.settings[kWitnessSetting], redis_port, is_pair);
   if (!layout.ok()) return Refusal("cannot use ", SettingsPathOf(node.id), ": ", layout.status().message());
   return layout;
 }
@@ -79,6 +82,8 @@ std::string ServerSettings(const Layout& layout, const Server& self) {
   add("LAMPPOST_KV_ACCESS_FILE", kAccessPath);
   add(kPeersSetting, absl::StrJoin(peers, ","));
   add("LAMPPOST_KV_CLOCK", "hybrid");
+  // Also with a witness, so that its removal leaves a pair.
+  if (layout.is_pair) add(kPairSetting, "true");
   if (layout.redis_port != 0) add(kRedisPortSetting, layout.redis_port);
   if (layout.witness) add(kWitnessSetting, layout.witness->address.Url(Transport::kTls));
   return text;
@@ -127,17 +132,12 @@ class Planner {
       return Refusal("this host is not set up yet; name the hosts, as in 'lamppost setup 10.0.0.1 10.0.0.2'");
     if (is_as_installed && installed_->id == kWitnessId)
       return Refusal("this host is a witness, which does not know its nodes; run 'lamppost setup' at a node");
-    absl::StatusOr<Layout> layout =
-        is_as_installed ? LayoutOf(*installed_)
-                        : Layout::Parse(request_.hosts, request_.witness, request_.redis_port);
+    absl::StatusOr<Layout> layout = is_as_installed ? LayoutOf(*installed_)
+                                                    : Layout::Parse(request_.hosts, request_.witness,
+                                                                    request_.redis_port, request_.is_pair);
     if (!layout.ok()) return layout.status();
     layout_ = *std::move(layout);
-    // The operator may have given an installed node another mode.
-    if (installed_ || layout_.redis_port == 0 || layout_.nodes.size() <= 2) return absl::OkStatus();
-    return Refusal(
-        "the Redis fail-over serves one or two nodes; name two hosts, and a third one with --witness. For "
-        "more "
-        "nodes, omit --redis-port, and then give each node a Redis port with --redis-mode independent");
+    return absl::OkStatus();
   }
 
   absl::Status FindSelf() {
@@ -179,6 +179,13 @@ class Planner {
     absl::StatusOr<Layout> before = LayoutOf(*installed_);
     if (!before.ok()) return before.status();
     const std::string command_before = before->Command();
+    if (before->is_pair != layout_.is_pair) {
+      return Refusal(
+          "this host is already set up as a ", before->is_pair ? "pair" : "cluster", ", with '",
+          command_before,
+          "', and its data keeps that shape; set up new hosts, and move the data with 'lamppost dump' and "
+          "'lamppost load'");
+    }
     if (layout_.witness) before->witness = layout_.witness;
     if (before->Command() != layout_.Command()) {
       return Refusal("this host is already set up with '", command_before,
@@ -333,12 +340,13 @@ class Planner {
         failures.emplace_back(facts.status().message());
         continue;
       }
-      if (facts->id == node.id && facts->serves_redis == (layout_.redis_port != 0) &&
+      if (facts->id == node.id && facts->is_pair == layout_.is_pair &&
+          facts->serves_redis == (layout_.redis_port != 0) &&
           (changes_witness_ || facts->has_witness == layout_.witness.has_value())) {
         return absl::OkStatus();
       }
       return Refusal("the node at ", node.address.HostPort(),
-                     " has another order of the hosts, witness or Redis "
+                     " has another order of the hosts, shape, witness or Redis "
                      "port; use the command that 'lamppost setup' prints there");
     }
     return Refusal("no other node answers with this secret (", absl::StrJoin(failures, "; "),

@@ -18,6 +18,7 @@ namespace lamppost::cli {
 // The command line.
 struct SetupRequest {
   std::vector<std::string> hosts;  // Empty: as installed.
+  bool is_pair = false;
   std::string witness;
   int redis_port = 0;
   std::string id;  // Empty: the server whose address this host has.
@@ -32,6 +33,7 @@ struct ServerFacts {
   std::string id;
   bool serves_redis = false;
   bool has_witness = false;
+  bool is_pair = false;
 };
 
 // The questions to this host, its network and its user.

@@ -55,7 +55,8 @@ struct FakeHost : SetupHost {
     if (!host.running || host.running->secrets.secret != secret)
       return absl::UnavailableError("no handshake");
     const Layout& layout = host.running->layout;
-    return ServerFacts{host.running->self.id, layout.redis_port != 0, layout.witness.has_value()};
+    return ServerFacts{host.running->self.id, layout.redis_port != 0, layout.witness.has_value(),
+                       layout.is_pair};
   }
   absl::StatusOr<std::string> AskUserForSecret() override { return typed; }
   absl::StatusOr<std::string> AskUserForPassword() override { return typed; }
@@ -212,7 +213,23 @@ TEST_F(SetupPlanTest, RefusesWrongAddresses) {
   request_.hosts = {"a", "b", "c"};
   request_.witness.clear();
   EXPECT_THAT(RefusalAt("a"), HasSubstr("name two hosts, and a third one with --witness"));
-  EXPECT_THAT(RefusalAt("a"), HasSubstr("--redis-mode independent"));
+}
+
+TEST_F(SetupPlanTest, PairNeedsNoRedisPortAndTakesAWitnessLater) {
+  request_ = {.hosts = {"a", "b"}, .is_pair = true};
+  EXPECT_EQ(InstallAll().layout.Command(), "lamppost setup a b --pair");
+  EXPECT_EQ(ParseSettings(hosts_["b"].files["/etc/lamppost/kv-B.env"])["LAMPPOST_KV_PAIR"], "true");
+  request_.is_pair = false;
+  EXPECT_THAT(RefusalAt("a"), AllOf(HasSubstr("set up as a pair"), HasSubstr("lamppost dump")));
+  request_.witness = "w";
+  EXPECT_THAT(CommandsOf(Install("a")), Contains("systemctl restart lamppost-kv@A"));
+}
+
+TEST_F(SetupPlanTest, ClusterBecomesNoPair) {
+  request_ = {.hosts = {"a", "b"}};
+  InstallAll();
+  request_.witness = "w";
+  EXPECT_THAT(RefusalAt("a"), AllOf(HasSubstr("set up as a cluster"), HasSubstr("lamppost dump")));
 }
 
 TEST_F(SetupPlanTest, HostBehindNatNamesItself) {

@@ -8,7 +8,6 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "absl/synchronization/notification.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
@@ -128,33 +127,23 @@ void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
   witness->set_problem(status.problem);
 }
 
-// failover: null in the mode independent.
-void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
-  redis->set_mode(failover == nullptr ? v1::REDIS_MODE_INDEPENDENT : v1::REDIS_MODE_PRIMARY);
+void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {
+  pair->set_primary(status.primary);
+  pair->set_epoch(status.epoch);
+  for (const std::string& node_id : status.in_sync) pair->add_in_sync(node_id);
+  pair->set_detail(status.detail);
+  pair->set_primaries_met(status.primaries_met);
+  pair->set_undone_keys(status.undone_keys);
+  if (status.witness) FillWitness(*status.witness, pair->mutable_witness());
+  if (!status.loss) return;
+  pair->mutable_loss()->set_description(status.loss->description);
+  pair->mutable_loss()->set_node_to_force(status.loss->node_to_force);
+}
+
+void FillRedis(const Replica& replica, v1::RedisStatus* redis) {
   redis->set_maxmemory_bytes(replica.options().eviction.live_bytes_max);
   redis->set_maxmemory_policy(NameOf(replica.options().eviction.policy));
   redis->set_maxmemory_reached(replica.evictor().IsFull());
-  for (const Peer& peer : replica.peers()) {
-    if (!peer.is_retired() && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
-      redis->add_other_mode_members(peer.node_id());
-  }
-  if (failover == nullptr) {
-    if (redis->other_mode_members().empty()) return;
-    return redis->set_detail(
-        absl::StrCat("runs Redis commands independently, although --redis-mode is primary at ",
-                     absl::StrJoin(redis->other_mode_members(), ",")));
-  }
-  const FailoverStatus& status = failover->status();
-  redis->set_primary(status.primary);
-  redis->set_epoch(status.epoch);
-  for (const std::string& node_id : status.in_sync) redis->add_in_sync(node_id);
-  redis->set_detail(status.detail);
-  redis->set_primaries_met(status.primaries_met);
-  redis->set_undone_keys(status.undone_keys);
-  if (status.witness) FillWitness(*status.witness, redis->mutable_witness());
-  if (!status.loss) return;
-  redis->mutable_loss()->set_description(status.loss->description);
-  redis->mutable_loss()->set_node_to_force(status.loss->node_to_force);
 }
 
 }  // namespace
@@ -228,7 +217,7 @@ bool IsUnfilledReplacement(const RocksDbStorage& storage) {
 }
 
 bool MayBeWitness(const Settings& settings) {
-  return settings.peers.empty() && !settings.witness;
+  return settings.peers.empty() && !settings.failover;
 }
 
 // Whether the node has a witness's secret, or a server's certificate. Neither gives access to any node.
@@ -283,22 +272,18 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   return options;
 }
 
-// | the store                        | the node                                                    |
-// | replaces a damaged one           | starts, because it does not know yet which members are gone |
-// | already knows more than one peer | starts, so that an operator can remove a member             |
-// | any other                        | checks --peers without the addresses of removed members     |
+// Checks --peers without the addresses of removed members. A store that replaces a damaged one does not know
+// yet which members are gone.
 absl::Status CheckPeersOfStore(const Settings& settings, const Replica& replica) {
+  if (replica.options().replaces_store) return absl::OkStatus();
   const std::vector<Peer>& peers = replica.peers();
-  const auto is_member = [](const Peer& peer) { return !peer.is_retired() && !peer.node_id().empty(); };
-  if (replica.options().replaces_store || std::ranges::count_if(peers, is_member) > 1)
-    return absl::OkStatus();
   std::vector<Address> listed = settings.peers;
   std::erase_if(listed, [&](const Address& address) {
     return std::ranges::any_of(peers, [&](const Peer& peer) {
       return peer.is_retired() && peer.address() == NodeUrl(settings, address);
     });
   });
-  return CheckPeersFitRedisMode(listed, settings);
+  return CheckPeersFitShape(listed, settings);
 }
 
 // Hides heartbeats from an interceptor. They would outnumber the calls of most clients in the metrics.
@@ -444,6 +429,7 @@ absl::Status Node::Open() {
 absl::Status Node::Serve() {
   Limits limits;
   limits.value_bytes_max = settings_.value_bytes_max;
+  limits.has_all_types = settings_.failover.has_value();
   BulkLimits bulk_limits;
   bulk_limits.all_bytes_max = settings_.queued_bytes_max;
   // Each stream may hold a batch beyond that, which has about 1 MiB, and several copies of it.
@@ -753,7 +739,7 @@ void Node::PollDamage(uint64_t now_ms) {
 void Node::UpdateDelivery() {
   Delivery delivery;
   delivery.owed = OwedWrites::Of(settings_.node_id, replica_->local_state(), replica_->data_state(),
-                                 settings_.redis.has_value());
+                                 settings_.failover.has_value());
   delivery.last_writes = replica_->LastWrites();
   delivery.is_decided = replica_->IsIncarnationDecided();
   for (const Peer& peer : replica_->peers()) {
@@ -829,7 +815,8 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
     response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
   }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
-  if (settings_.redis) FillRedis(*replica_, failover_, response->mutable_redis());
+  if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
+  if (settings_.redis) FillRedis(*replica_, response->mutable_redis());
   JudgeHealth(response);
 }
 
@@ -841,10 +828,6 @@ void Node::ObserveActivity(uint64_t now_ms) {
   FillWholeStatus(lag_watch_.PeerLagTimes(), &status);
   activity_->Observe(status, UnixMs());
   SavePeers(status);
-  // A Failover logs its changes itself.
-  const std::string& detail = status.redis().detail();
-  if (!failover_ && std::exchange(redis_detail_, detail) != detail && !detail.empty())
-    Log(LogLevel::kWarn, detail);
 }
 
 void Node::SavePeers(const v1::StatusResponse& status) {

@@ -185,7 +185,6 @@ class Node : private Outbox {
   uint64_t next_alive_ms_ = 0;
   uint64_t followed_route_changes_ = 0;
   uint64_t next_observation_ms_ = 0;
-  std::string redis_detail_;  // At the latest observation, in the mode independent.
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
   uint64_t polled_counter_ = 0;           // Of the clock, at the latest poll.

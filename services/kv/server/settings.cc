@@ -2,6 +2,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
 #include <set>
 #include <system_error>
@@ -44,7 +45,6 @@ struct Flags {
   std::string durability = "sync";
   bool pair = false;
   int redis_port = -1;                // -1: not given.
-  std::string redis_mode;             // Empty: not given.
   std::string redis_socket;           // Empty: not given.
   int redis_threads = 0;              // 0: not given.
   std::string failover_timeout;       // Empty: not given.
@@ -197,11 +197,6 @@ void Declare(CLI::App* app, Flags* flags) {
                   "disk with twice as many; if not given, one for every two processors")
       ->check(CLI::Range(1, 64))
       ->type_name("N");
-  app->add_option("--redis-mode", flags->redis_mode,
-                  "Choose where Redis commands run. primary: at one of at most two nodes, which act as one "
-                  "Redis; independent: at the client's node, for more nodes or distant sites; if not given, "
-                  "primary")
-      ->check(CLI::IsMember({"primary", "independent"}));
   app->add_option("--redis-command-timeout", flags->redis_command_timeout,
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
@@ -363,10 +358,9 @@ EvictionOptions EvictionOptionsOf(const Flags& flags, uint64_t memory_bytes_max)
   return options;
 }
 
-absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
+absl::Status TakeRedisOptions(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
-    for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
-                                      {"--redis-command-timeout", flags.redis_command_timeout},
+    for (const auto& [name, value] : {std::pair("--redis-command-timeout", flags.redis_command_timeout),
                                       {"--redis-maxmemory-policy", flags.redis_policy},
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
@@ -408,7 +402,6 @@ absl::Status TakePair(const Flags& flags, Settings* settings) {
     if (!wait_ms.ok()) return wait_ms.status();
     options.wait_ms = *wait_ms;
   }
-  if (flags.redis_mode == "independent") return absl::OkStatus();
   if (flags.witness.empty() && options.wait_ms < options.timeout_ms) {
     return UsageError(
         absl::StrCat("--failover-wait is shorter than --failover-timeout, so a restarted node could serve "
@@ -426,8 +419,7 @@ absl::Status TakeSentinel(const Flags& flags, Settings* settings) {
     if (flags.sentinel_name.empty() && flags.sentinel_announce.empty()) return absl::OkStatus();
     return UsageError("--redis-sentinel-name and --redis-sentinel-announce require --redis-sentinel-port");
   }
-  if (!settings->redis || !settings->failover)
-    return UsageError("--redis-sentinel-port requires --redis-port and --redis-mode primary");
+  if (!settings->redis) return UsageError("--redis-sentinel-port requires --redis-port");
   if (port == flags.redis_port || port == flags.server.port || port == flags.server.metrics_port)
     return UsageError(absl::StrCat("--redis-sentinel-port: another option already uses port ", port));
   settings->sentinel = {.host = settings->redis->host, .port = port};
@@ -469,16 +461,11 @@ absl::Status CheckPeersOfNewNode(const Settings& settings) {
   if (has_store) return absl::OkStatus();
   if (settings.witness && settings.peers.empty())
     return UsageError("--witness needs exactly two members: name the other node with --peers");
-  return CheckPeersFitRedisMode(settings.peers, settings);
+  return CheckPeersFitShape(settings.peers, settings);
 }
 
 absl::Status TakeWitness(const Flags& flags, Settings* settings) {
   if (flags.witness.empty()) return absl::OkStatus();
-  if (!settings->failover) {
-    return UsageError(
-        "--witness decides which node is the primary, but --redis-mode independent has none: remove "
-        "one of the two options");
-  }
   absl::StatusOr<Address> witness = ParseAddress(flags.witness);
   if (!witness.ok()) return UsageError(absl::StrCat("--witness: ", witness.status().message()));
   absl::AsciiStrToLower(&witness->host);  // The nodes compare their URLs.
@@ -501,6 +488,31 @@ absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& setti
                                  "block that port for clients and add --insecure"));
 }
 
+// An unknown variable causes only a warning. But a node that ignores its former witness may serve beside the
+// primary.
+absl::Status CheckFormerOptions(int argc, const char* const* argv) {
+  struct Former {
+    const char* option;
+    const char* variable;
+    const char* advice;
+  };
+  static constexpr Former kFormer[] = {
+      {"--redis-witness", "LAMPPOST_KV_REDIS_WITNESS", "use --witness or LAMPPOST_KV_WITNESS"},
+      {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT",
+       "use --failover-timeout or LAMPPOST_KV_FAILOVER_TIMEOUT"},
+      {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "use --failover-wait or LAMPPOST_KV_FAILOVER_WAIT"},
+      {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "remove it, because --redis-port implies --pair"},
+  };
+  for (const auto& [option, variable, advice] : kFormer) {
+    const bool has_option = std::any_of(argv, argv + argc, [name = option](absl::string_view word) {
+      return word.substr(0, word.find('=')) == name;
+    });
+    if (has_option || std::getenv(variable) != nullptr)
+      return UsageError(absl::StrCat(has_option ? option : variable, " no longer exists: ", advice));
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<Settings> Check(Flags flags) {
   Settings settings;
   security::TlsFiles& files = flags.server.tls;
@@ -520,7 +532,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status schemes = CheckSchemes("--peers", settings.peers, settings); !schemes.ok()) return schemes;
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
-  if (absl::Status mode = TakeRedisMode(flags, &settings); !mode.ok()) return mode;
+  if (absl::Status redis = TakeRedisOptions(flags, &settings); !redis.ok()) return redis;
   if (absl::Status pair = TakePair(flags, &settings); !pair.ok()) return pair;
   if (absl::Status sentinel = TakeSentinel(flags, &settings); !sentinel.ok()) return sentinel;
   settings.node_id = flags.id;
@@ -561,15 +573,15 @@ absl::StatusOr<Settings> Check(Flags flags) {
 }  // namespace
 
 // Behind NAT, any address of another host may lead to this node. Only another port on loopback does not.
-absl::Status CheckPeersFitRedisMode(const std::vector<Address>& peers, const Settings& settings) {
+absl::Status CheckPeersFitShape(const std::vector<Address>& peers, const Settings& settings) {
   const auto may_be_self = [&](const Address& peer) {
     return !IsLoopback(peer.host) || peer.port == settings.listen[0].port;
   };
   const size_t others = peers.size() - (std::ranges::any_of(peers, may_be_self) ? 1 : 0);
   if (!settings.failover || others <= 1) return absl::OkStatus();
   return UsageError(
-      "--peers lists more than one other node, but the Redis fail-over serves one or two nodes: list only "
-      "two nodes, or give every node --redis-mode independent");
+      "--peers lists more than one other node, but a pair has only two nodes: list only two, or run a "
+      "cluster, without --pair, --witness and --redis-port");
 }
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv) {
@@ -579,6 +591,9 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server);
   // Like --version, it does without the required options. After an error, CLI11 may have set no variable.
   if (app.count("--list-redis-commands") > 0) return ExitNow{0, redis::CommandNames()};
+  const bool is_help = exit_now && exit_now->code == 0;
+  if (const absl::Status former = CheckFormerOptions(argc, argv); !former.ok() && !is_help)
+    return WrongUsage(kProgram, former);
   if (exit_now) return *std::move(exit_now);
   absl::StatusOr<Settings> settings = Check(flags);
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());

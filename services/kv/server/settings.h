@@ -38,22 +38,22 @@ struct Settings : ServerSettings {
   FaultMode faults = FaultMode::kDisabled;
   std::optional<Address> redis;     // Of the Redis port; port 0 selects any free port.
   std::string redis_socket;         // The path of a Unix socket for the same clients. Empty: none.
-  std::optional<Address> sentinel;  // Of the Sentinel port. Only with `failover`.
+  std::optional<Address> sentinel;  // Of the Sentinel port. Only with `redis`.
   std::string sentinel_name;        // These two are as in redis::SentinelOptions.
   std::optional<Address> sentinel_announced;
   int redis_threads = 1;
   uint64_t redis_command_timeout_ms = 0;
   EvictionOptions eviction;
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
-  std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
+  std::optional<FailoverOptions> failover;  // Set in a pair, and so whenever `redis` is.
   std::optional<Address> witness;           // Only with `failover`.
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);
 
-// INVALID_ARGUMENT if the node has a primary, and these entries of --peers name more than one other node. If
-// one of two entries may be the node's own address, only their answers can tell, so they pass.
-absl::Status CheckPeersFitRedisMode(const std::vector<Address>& peers, const Settings& settings);
+// INVALID_ARGUMENT if the node belongs to a pair, and these entries of --peers name more than one other node.
+// If one of two entries may be the node's own address, only their answers can tell, so they pass.
+absl::Status CheckPeersFitShape(const std::vector<Address>& peers, const Settings& settings);
 
 }  // namespace lamppost::kv
 

@@ -166,19 +166,37 @@ TEST(RedisPort, SelectsTheHybridClockUnlessAClockIsGiven) {
             ClockKind::kLogical);
 }
 
-TEST(RedisPort, HasAPrimaryUnlessItIsIndependent) {
-  const auto failover = [](std::vector<const char*> more) {
-    more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});
-    return ParseValid(more).failover;
+TEST(Shape, IsAPairWithItsOptionAWitnessOrARedisPort) {
+  const auto parse = [](std::vector<const char*> more) {
+    more.insert(more.end(), {"--id", "A", "--port", "1", "--peers", "b:1"});
+    return ParseValid(more);
   };
-  EXPECT_FALSE(ParseValid({"--id", "A", "--port", "1"}).failover.has_value());
-  EXPECT_FALSE(failover({"--redis-mode", "independent"}).has_value());
-  EXPECT_EQ(failover({}).value().wait_ms, 30'000u);
-  EXPECT_EQ(failover({"--redis-mode", "primary", "--failover-wait", "2m"}).value().wait_ms, 120'000u);
-  EXPECT_EQ(failover({"--failover-wait", "forever"}).value().wait_ms, UINT64_MAX);
-  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--redis-port", "2", "--failover-wait", "soon"}), "");
-  const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--redis-mode", "primary"});
-  EXPECT_NE(error.find("--redis-mode requires --redis-port"), std::string::npos) << error;
+  EXPECT_FALSE(parse({}).failover.has_value());
+  for (const Settings& pair :
+       {parse({"--pair"}), parse({"--witness", "w:1"}), parse({"--redis-port", "2"})}) {
+    EXPECT_EQ(pair.failover.value().wait_ms, 30'000u);
+    EXPECT_EQ(pair.clock, ClockKind::kHybrid);
+  }
+  EXPECT_EQ(parse({"--pair", "--failover-wait", "2m"}).failover.value().wait_ms, 120'000u);
+  EXPECT_EQ(parse({"--pair", "--failover-wait", "forever"}).failover.value().wait_ms, UINT64_MAX);
+  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--pair", "--failover-wait", "soon"}), "");
+  const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--failover-wait", "1m"});
+  EXPECT_NE(error.find("require --pair"), std::string::npos) << error;
+}
+
+TEST(Shape, AFormerOptionOrItsVariableStopsTheStart) {
+  for (const auto& [option, variable, replacement] :
+       {std::tuple("--redis-witness", "LAMPPOST_KV_REDIS_WITNESS", "LAMPPOST_KV_WITNESS"),
+        {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT", "LAMPPOST_KV_FAILOVER_TIMEOUT"},
+        {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "LAMPPOST_KV_FAILOVER_WAIT"},
+        {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "--pair"}}) {
+    EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", option, "x"}).find(replacement), std::string::npos);
+    setenv(variable, "x", /*replace=*/1);
+    const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--pair"});
+    unsetenv(variable);
+    EXPECT_NE(error.find(variable), std::string::npos) << error;
+    EXPECT_NE(error.find(replacement), std::string::npos) << error;
+  }
 }
 
 TEST(RedisPort, TakesATimeoutWithinItsBounds) {
@@ -214,12 +232,9 @@ TEST(RedisPort, HasAPrimaryOnlyForTwoNodes) {
     EXPECT_EQ(ErrorWithRedisPort({"--peers", peers}), "") << peers;
   for (const char* const peers : {"a:1,b:1,c:1", "127.0.0.1:3,localhost:4"}) {
     const std::string error = ErrorWithRedisPort({"--peers", peers});
-    EXPECT_NE(error.find("list only two nodes, or give every node --redis-mode independent"),
-              std::string::npos)
-        << peers;
-    EXPECT_EQ(ErrorWithRedisPort({"--peers", peers, "--redis-mode", "independent"}), "") << peers;
+    EXPECT_NE(error.find("a pair has only two nodes"), std::string::npos) << peers;
     EXPECT_EQ(UsageErrorText({"--id", "A", "--port", "1", "--peers", peers}), "") << peers;
-    // The store may already have three members.
+    // The store may know that one of them was removed.
     EXPECT_EQ(ErrorWithRedisPort({"--peers", peers, "--data-dir", "."}), "") << peers;
   }
 }
@@ -243,13 +258,12 @@ TEST(RedisPort, TakesAWitnessForTwoNodes) {
 
 TEST(RedisPort, RefusesAWrongSetUpOfAWitness) {
   const std::pair<std::vector<const char*>, const char*> cases[] = {
-      {WithWitness("w:1", {"--peers", "b:1", "--redis-mode", "independent"}), "independent has none"},
       {WithWitness("w", {"--peers", "b:1"}), "--witness: "},
       {WithWitness("https://w:1", {"--peers", "b:1"}), "requires TLS"},
       {WithWitness("http://B:1", {"--peers", "b:1"}), "is one of --peers"},
       {WithWitness("127.0.0.1:1", {"--peers", "b:1"}), "is this node"},
       {WithWitness("127.0.0.1:1", {"--peers", "localhost:3"}), "is this node"},
-      {WithWitness("w:1", {"--peers", "a:1,b:1,c:1"}), "one or two nodes"},
+      {WithWitness("w:1", {"--peers", "a:1,b:1,c:1"}), "only two nodes"},
       {WithWitness("w:1", {}), "exactly two members"},
   };
   for (const auto& [arguments, expected] : cases) {

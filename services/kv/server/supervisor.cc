@@ -101,8 +101,8 @@ absl::StatusOr<OwedWrites> ReadOwedWrites(const Settings& settings, Pace* pace) 
     is_latest = decoded.ok() && !entry.may_be_outdated;
   };
   absl::Status status = ReadDamagedSpace(settings.data_directory, Space::kMeta, is_state, decode, pace);
-  OwedWrites owed = OwedWrites::Of(settings.node_id, state, state, settings.redis.has_value());
-  owed.may_be_incomplete = !is_latest && settings.redis.has_value();
+  OwedWrites owed = OwedWrites::Of(settings.node_id, state, state, settings.failover.has_value());
+  owed.may_be_incomplete = !is_latest && settings.failover.has_value();
   if (status.ok() && owed.may_be_incomplete) {
     const auto add = [&](absl::string_view key, absl::string_view record) {
       owed.AddLaterRecord(state, key, record);
@@ -336,7 +336,7 @@ bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
   std::string commands = RescueAllCommand();
   if (closing == Closing::kForGood && lacking_peer_) {
     message =
-        "keeps its damaged store and does not serve, because its peer may lack acknowledged Redis writes; "
+        "keeps its damaged store and does not serve, because its peer may lack acknowledged writes; "
         "stop the node, run these commands, move the data directory away, start the node, and follow "
         "'lamppost health'";
     const std::string at_peer = CommandAt(settings_, *lacking_peer_);

@@ -250,6 +250,7 @@ Restoration::Restoration(Identity identity, State snapshot, const StoreReader* s
   state_.key_gc_watermark = snapshot_.key_gc_watermark;
   state_.dictionary = snapshot_.dictionary;
   state_.cluster_id = snapshot_.cluster_id;
+  state_.shape = snapshot_.shape;
   // Does not continue from the snapshot's clock_limit, which was reserved far ahead. That is safe, because
   // the node starts a new incarnation.
   state_.clock_limit = std::max(

@@ -34,7 +34,7 @@ absl::Status WaitForAWrite(testing::Node* node) {
 absl::Status WaitForProtection(testing::Node* node) {
   return testing::WaitFor(absl::StrCat("the witness to protect node ", node->id()), kServeLimit, [&] {
     const absl::StatusOr<kv::v1::StatusResponse> status = node->client()->Status();
-    return status.ok() && status->redis().has_witness() && status->redis().witness().problem().empty();
+    return status.ok() && status->pair().has_witness() && status->pair().witness().problem().empty();
   });
 }
 

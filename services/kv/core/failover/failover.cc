@@ -251,14 +251,6 @@ void Failover::Decide() {
     if (state_.role != Role::kWaiting) BecomeWaiting("it undoes its unacknowledged writes");
     return;
   }
-  // Suppose that three members have stopped with different fences. They take no heartbeats, and so would
-  // never exchange their last writes, or the removal of a member. So they take the fences from the answers to
-  // Syncs.
-  if (detector_.HasTooManyMembers()) {
-    for (const Peer& peer : replica_->peers()) {
-      if (!peer.is_retired()) RaiseFence(peer.report().fence & UINT32_MAX, peer.report().fence >> 32);
-    }
-  }
   for (size_t before = std::variant_npos; std::exchange(before, role_.index()) != role_.index();) {
     UpdateInSync();
     std::visit([this](auto& role) { StepAs(&role); }, role_);
@@ -501,7 +493,7 @@ void Failover::PursueClaim() {
 //
 // | the node                                      | it                                              |
 // | is the primary, and its peer is in sync       | releases                                        |
-// | gives a lease, or has a third member          | watches                                         |
+// | gives a lease                                 | watches                                         |
 // | is the primary                                | claims, unless its peer is about to get in sync |
 // | was deaf, or knows of a loss                  | watches                                         |
 // | stops or lacks data, or its peer is only busy | watches                                         |
@@ -515,7 +507,7 @@ Failover::Aim Failover::ChooseAim() const {
   const auto claim_unless = [](bool waits) { return waits ? Aim::kWatch : Aim::kClaim; };
   const uint64_t now_ms = detector_.running_ms();
   if (primary() != nullptr && HasInSyncPeer()) return Aim::kRelease;
-  if (state_.GivesLease(replica_->me()) || detector_.HasTooManyMembers()) return Aim::kWatch;
+  if (state_.GivesLease(replica_->me())) return Aim::kWatch;
   if (primary() != nullptr) {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
@@ -702,7 +694,7 @@ bool Failover::KnowsAllRequests(uint64_t now_ms) const {
 // long steps, so it does not use the running time.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || detector_.HasTooManyMembers() || pending_loss_ != Loss::kNone) &&
+  return (witness_ || pending_loss_ != Loss::kNone) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 
@@ -778,7 +770,7 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_ms_ = alive_ms_;
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
-  if (!index || replica_->peers()[*index].report().fence == 0) return std::nullopt;
+  if (!index || !replica_->peers()[*index].has_answered()) return std::nullopt;
   // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
   if (replica_->IsUndoing()) return std::nullopt;
   sent_ = {*index,

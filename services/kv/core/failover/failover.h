@@ -1,4 +1,4 @@
-// Makes one or two nodes act as one Redis: elects their primary, fences and undoes the writes of a former
+// Makes one or two nodes a pair: elects their primary, fences and undoes the writes of a former
 // one, and hands over. A node serves without its peer only with a *claim*, which a witness grants
 // (witness.h), or else the node's own timer. docs/guarantees.md has the promises, and docs/protocol.md the
 // rules.

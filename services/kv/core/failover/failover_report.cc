@@ -128,12 +128,10 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
 }
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
-  if (detector_.HasTooManyMembers()) return absl::StrCat("may not serve Redis clients: ", kTooManyMembers);
-  if (replica_.IsUndoing())
-    return "may not serve Redis clients until it has undone its unacknowledged writes";
+  if (replica_.IsUndoing()) return "may not serve clients until it has undone its unacknowledged writes";
   if (status_.loss) {
     return absl::StrCat(
-        "may not serve Redis clients: ", status_.loss->description, "; bring ",
+        "may not serve clients: ", status_.loss->description, "; bring ",
         situation.loss == Loss::kUnknown ? "the witness back with its disk" : "that store back",
         ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force, "'");
   }
@@ -145,29 +143,25 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (why.empty()) why = "its claim at the witness has not succeeded yet";
   const bool may_be_off = detector_.peer() == nullptr && !detector_.IsPeerBusy();
   return absl::StrCat(
-      "may not serve Redis clients without the other node: ", why,
+      "may not serve clients without the other node: ", why,
       may_be_off ? "; only if the other node is off for good, see 'lamppost hand-over --force'" : "");
 }
 
 std::string FailoverReport::WhyClientsWait() const {
   std::vector<std::string> names;
-  bool lacks_mode = false;
   for (const Peer& peer : replica_.peers()) {
-    if (peer.is_retired()) continue;
-    names.push_back(peer.name());
-    lacks_mode |= peer.has_answered() && peer.report().fence == 0;
+    if (!peer.is_retired()) names.push_back(peer.name());
   }
   const std::string peer = absl::StrJoin(names, ",");
   if (detector_.IsPeerBusy())
-    return absl::StrCat("Redis clients wait for ", peer, ", which is busy with a long command or commit");
+    return absl::StrCat("clients wait for ", peer, ", which is busy with a long command or commit");
   if (detector_.peer() != nullptr)
-    return absl::StrCat("Redis clients wait until this node and ", peer,
-                        " have elected a primary with all writes");
+    return absl::StrCat("clients wait until this node and ", peer, " have elected a primary with all writes");
   const std::string limit =
       options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
-  return absl::StrCat("Redis clients wait ", limit, "for ", peer, ", which ",
-                      lacks_mode ? "has no Redis port or another --redis-mode" : "may have newer writes",
-                      "; see --failover-wait, and 'lamppost hand-over --force' if it is gone for good");
+  return absl::StrCat("clients wait ", limit, "for ", peer,
+                      ", which may have newer writes; see --failover-wait, and 'lamppost hand-over --force' "
+                      "if it is gone for good");
 }
 
 void FailoverReport::WriteTo(Output* output) {

@@ -21,8 +21,7 @@ constexpr FailoverOptions kTimes;
 
 class FailoverTest : public ::testing::Test {
  protected:
-  explicit FailoverTest(const std::vector<std::string>& node_ids = {"A", "B"})
-      : cluster_(testing::FullMesh(node_ids), {.undo_group_bytes = 0}, &recorder_) {
+  FailoverTest() : cluster_(testing::FullMesh({"A", "B"}), {.undo_group_bytes = 0}, &recorder_) {
     for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
       cluster_.Run(node, [](Replica* replica) { replica->SetFence(1); });
@@ -581,26 +580,6 @@ TEST_F(FailoverTest, ReplicaWaitsForTheLongerOfItsOwnTimeoutAndThePresentOneOfIt
   };
   EXPECT_NEAR(silence_until_election(10'000), 10'000 + kTimes.head_start_ms(), 100);
   EXPECT_NEAR(silence_until_election(1000), 2000 + kTimes.head_start_ms(), 100);
-}
-
-class ThreeMembersTest : public FailoverTest {
- protected:
-  ThreeMembersTest() : FailoverTest({"A", "B", "C"}) {}
-};
-
-TEST_F(ThreeMembersTest, NodeRefusesItsClientsAndNamesBothWaysOut) {
-  MsUntilPrimary();
-  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
-  for (const char* const way : {"member remove", "--redis-mode independent"})
-    EXPECT_TRUE(absl::StrContains(a_->status().detail, way)) << a_->status().detail;
-}
-
-TEST_F(ThreeMembersTest, TheWaitForThePeerBeginsAfterTheRemovalOfTheThird) {
-  MsUntilPrimary();
-  cluster_.Run(kA, [](Replica* replica) {
-    replica->Propose(replica->members().PlanRemoval("C", Removal::kForced).value());
-  });
-  EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
 }
 
 }  // namespace

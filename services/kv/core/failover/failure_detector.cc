@@ -6,25 +6,15 @@
 #include "absl/algorithm/container.h"
 
 namespace lamppost::kv {
-namespace {
-
-bool IsIdentified(const Peer& peer) {
-  return !peer.is_retired() && !peer.node_id().empty();
-}
-
-}  // namespace
-
-bool FailureDetector::HasTooManyMembers() const {
-  return absl::c_count_if(replica_.peers(), IsIdentified) > 1;
-}
 
 bool FailureDetector::IsDeaf() const {
-  return replica_.IsUndoing() || replica_.readiness() == Readiness::kNotAMember || HasTooManyMembers();
+  return replica_.IsUndoing() || replica_.readiness() == Readiness::kNotAMember;
 }
 
 std::optional<PeerIndex> FailureDetector::OnlyPeer() const {
-  const auto peer = absl::c_find_if(replica_.peers(), IsIdentified);
-  if (peer == replica_.peers().end() || HasTooManyMembers()) return std::nullopt;
+  const auto peer = absl::c_find_if(
+      replica_.peers(), [](const Peer& each) { return !each.is_retired() && !each.node_id().empty(); });
+  if (peer == replica_.peers().end()) return std::nullopt;
   return peer - replica_.peers().begin();
 }
 

@@ -4,7 +4,7 @@
 // must work. Only silence that the node could have heard counts against its peer:
 // - Timeouts use the *running time*, which skips the pauses and the long steps of this node.
 // - They begin again after the node was *deaf*. A deaf node runs, but exchanges no heartbeats: it undoes
-//   writes, is not a member, or has a third member.
+//   writes, or is not a member.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
@@ -20,11 +20,6 @@
 #include "services/kv/core/replication/replica.h"
 
 namespace lamppost::kv {
-
-// For people: what to do if FailureDetector::HasTooManyMembers.
-inline constexpr char kTooManyMembers[] =
-    "the fail-over serves one or two members, but there are more; use 'lamppost member remove', or "
-    "--redis-mode independent";
 
 // One process of the peer.
 struct Contact {
@@ -72,10 +67,9 @@ class FailureDetector {
   // The running time at which any process of the peer was last reached, or 0.
   uint64_t reached_ms() const { return reached_ms_; }
 
-  // Returns the other member, if the node has identified exactly one. An entry of --peers that has never
+  // Returns the other member, if the node has identified one. An entry of --peers that has never
   // answered does not count, because it may be this node's own address.
   std::optional<PeerIndex> OnlyPeer() const;
-  bool HasTooManyMembers() const;
 
   // Whether the peer has committed these writes, by its heartbeats or its answers to Syncs.
   bool Has(const Contact& contact, const VersionVector& writes) const;

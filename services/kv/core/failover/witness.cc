@@ -188,7 +188,6 @@ bool Witness::AwaitsRelease() const {
 }
 
 std::string Witness::WhyNoClaim() const {
-  if (detector_.HasTooManyMembers()) return kTooManyMembers;
   if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
   if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");
   if (Names(store_)) return "";
@@ -204,16 +203,12 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   const Contact* const other = peer();
   if (replica_.member_count() == 1)
     return "--witness needs exactly two members, but there is only one; use 'lamppost member add'";
-  for (const Peer& each : replica_.peers()) {
-    if (each.has_answered() && each.report().fence == 0)
-      return absl::StrCat(each.node_id(), " has no Redis port or another --redis-mode");
-  }
   if (other != nullptr && other->state().witness.url != own_.url) {
     const std::string& url = other->state().witness.url;
     return absl::StrCat(other->node_id(), url.empty() ? " has no witness" : " has the witness ", url,
                         "; give both nodes the same --witness");
   }
-  if (detector_.HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
+  if (own_.incarnation == 0) return WhyNoClaim();
   if (other == nullptr) return "the other node does not answer";
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");

@@ -43,7 +43,7 @@ class WitnessTest : public testing::ReplicaTest {
   void Pass(uint64_t duration_ms, const std::optional<ElectionState>& of_b) {
     for (uint64_t passed_ms = 0; passed_ms < duration_ms; passed_ms += 100) {
       const ElectionState& state = a_->state();
-      cluster_.Run(1, [&](Replica* b) { b->SetFence(has_mode_ ? (state.claims << 32) + state.fence : 0); });
+      cluster_.Run(1, [&](Replica* b) { b->SetFence((state.claims << 32) + state.fence); });
       cluster_.Advance(100);
       for (int round = 0; round < 4; ++round) {
         for (const testing::NodeIndex node : {0, 1}) cluster_.RunUntilIdle(node);
@@ -140,7 +140,6 @@ class WitnessTest : public testing::ReplicaTest {
   Timestamp version_ = {0, {"W", kIncarnation}};
   std::optional<uint64_t> echoed_ms_;  // Unset: B echoes A's latest heartbeat.
   uint64_t timeout_of_b_ms_ = FailoverOptions().timeout_ms;
-  bool has_mode_ = true;
 };
 
 TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnections) {
@@ -185,7 +184,6 @@ TEST_F(WitnessTest, ClaimWritesOnTheConditionOfItsVersionEvenIfTheRecordAlreadyS
 }
 
 TEST_F(WitnessTest, NodeThatTheRecordDoesNotNameRefusesItsClientsWhateverItsWait) {
-  has_mode_ = false;
   Pass(20'000, std::nullopt);
   for (const std::optional<std::string>& record :
        {std::optional<std::string>(), {""}, {kStoreOfB}, {"A/0000000000000001"}})
@@ -193,7 +191,7 @@ TEST_F(WitnessTest, NodeThatTheRecordDoesNotNameRefusesItsClientsWhateverItsWait
   EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
   EXPECT_FALSE(a_->status().is_ready);
   EXPECT_TRUE(absl::StrContains(a_->status().detail, "hand-over --force")) << a_->status().detail;
-  EXPECT_EQ(Problem(), "B has no Redis port or another --redis-mode");
+  EXPECT_EQ(Problem(), "the other node does not answer");
 }
 
 TEST_F(WitnessTest, NodeThatFollowsAgainIgnoresTheSuccessOfItsClaim) {

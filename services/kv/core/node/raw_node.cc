@@ -34,6 +34,7 @@ RawNode::RawNode(std::unique_ptr<Replica> replica, Storage* storage)
 absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover,
                                                        std::string witness_url) {
+  if (failover) options.shape = Shape::kPair;
   absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(std::move(options), storage);
   if (!replica.ok()) return replica.status();
   std::unique_ptr<RawNode> node(new RawNode(*std::move(replica), storage));

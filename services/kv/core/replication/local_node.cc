@@ -157,6 +157,10 @@ void LocalNode::DrawClusterId() {
   group_->changes_state = true;
 }
 
+void LocalNode::AdoptShape() {
+  group_->changes_state |= std::exchange(state_.shape, options_.shape) != options_.shape;
+}
+
 void LocalNode::AdoptClusterId(const ClusterId& of_member) {
   ClusterId& own = state_.cluster_id;
   const bool prevails = of_member.is_final || (of_member.value != 0 && of_member.value < own.value);

@@ -108,6 +108,9 @@ class LocalNode {
   bool IsDuplicate() const { return is_duplicate_; }
   void BecomeRemoved();
 
+  // Stores the shape of the options.
+  void AdoptShape();
+
   // See Replica::SetFence.
   uint64_t fence() const { return fence_; }
   void SetFence(uint64_t fence) { fence_ = fence; }
@@ -139,6 +142,7 @@ class LocalNode {
     message->clock = {counter, me()};
     message->cluster = options_.cluster;
     message->cluster_id = state_.cluster_id;
+    message->shape = state_.shape;
     message->boot_id = options_.boot_id;
     message->birth = state_.birth;
     message->fence = fence_;

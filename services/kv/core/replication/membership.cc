@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <set>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -43,6 +44,10 @@ const char* WhyRejected(Refusal refusal) {
     default:
       return nullptr;
   }
+}
+
+bool IsIdentified(const Peer& peer) {
+  return !peer.is_retired() && !peer.node_id().empty();
 }
 
 absl::Status MemberExists(absl::string_view message) {
@@ -183,6 +188,12 @@ bool Membership::IsKnown(const std::string& node_id) const {
          });
 }
 
+bool Membership::HasEverHadPeer() const {
+  const auto is_of_other = [&](const auto& entry) { return entry.first.node_id != options_.node_id; };
+  return own_.joined || !records_.empty() || !memory_bytes_.empty() ||
+         std::any_of(data_->version_vector().begin(), data_->version_vector().end(), is_of_other);
+}
+
 const Peer* Membership::FindMember(const std::string& node_id) const {
   for (const Peer& peer : peers_) {
     if (!peer.is_retired() && peer.node_id() == node_id) return &peer;
@@ -227,7 +238,8 @@ bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
 // | any other                                 | kNotAtAddress                            |
 Refusal Membership::CheckSender(const SyncMessage& message) const {
   const Origin& sender = message.clock.origin;
-  if (message.cluster != options_.cluster || message.cluster_id.IsForeignTo(own_.cluster_id))
+  if (message.cluster != options_.cluster || message.shape != options_.shape ||
+      message.cluster_id.IsForeignTo(own_.cluster_id))
     return Refusal::kClusterMismatch;
   if (!IsPlausible(sender, data_->version_vector())) return Refusal::kInvalid;
   if (sender.node_id == options_.node_id) {
@@ -310,7 +322,9 @@ bool Membership::AcceptAnswer(PeerIndex index, const SyncAnswer& answer) {
     peer.Identify(answer.clock.origin.node_id);
     Save();
   }
+  const bool is_first = !peer.has_answered();
   peer.RecordAnswer(answer, group_->now_ms);
+  if (is_first) KeepOnePeerOfPair();
   RememberMemory(peer);
   if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
   return true;
@@ -428,11 +442,15 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (answer.cluster != options_.cluster)
     return refuse(
         absl::StrCat("the peer belongs to cluster ", answer.cluster, ", not to ", options_.cluster));
+  if (answer.shape != options_.shape) {
+    NoteForeignSeed(*peer);
+    return refuse(absl::StrCat("the peer belongs to a ",
+                               answer.shape == Shape::kPair ? "pair, but this node to a cluster"
+                                                            : "cluster, but this node to a pair",
+                               "; check --peers and --pair"));
+  }
   if (answer.cluster_id.IsForeignTo(own_.cluster_id)) {
-    if (peer->node_id().empty() && foreign_seed_ != peer->address() && !IsInForeignCluster()) {
-      foreign_seed_ = peer->address();
-      group_->output.batch.Put(Space::kMeta, std::string(kForeignSeedKey), foreign_seed_);
-    }
+    NoteForeignSeed(*peer);
     return refuse(absl::StrCat("the peer's data belongs to the cluster with the id ",
                                answer.cluster_id.ToHex(), ", but this node's to ", own_.cluster_id.ToHex(),
                                "; check --peers, and see 'A node of another cluster' in docs/operations.md"));
@@ -465,7 +483,24 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
     return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,
                                " answers there now"));
   }
+  if (const Peer* const other = SettledPeerOfPair(); other != nullptr && other->node_id() != node_id) {
+    return refuse(absl::StrCat("node ", node_id, " would be the third of a pair, beside ", other->node_id(),
+                               "; list only two nodes in --peers"));
+  }
   return ResolveDuplicate(peer, answer);
+}
+
+void Membership::NoteForeignSeed(const Peer& peer) {
+  if (!peer.node_id().empty() || foreign_seed_ == peer.address() || IsInForeignCluster()) return;
+  foreign_seed_ = peer.address();
+  group_->output.batch.Put(Space::kMeta, std::string(kForeignSeedKey), foreign_seed_);
+}
+
+// Returns the peer of a pair that no entry of --peers may displace, or null; see KeepOnePeerOfPair.
+const Peer* Membership::SettledPeerOfPair() const {
+  if (options_.shape != Shape::kPair) return nullptr;
+  const auto peer = std::find_if(peers_.begin(), peers_.end(), IsIdentified);
+  return peer != peers_.end() && (peer->has_answered() || peer->is_seed()) ? &*peer : nullptr;
 }
 
 // Handles a peer that has identified itself with the node id of another peer. Returns false if this peer must
@@ -553,6 +588,35 @@ void Membership::Apply(const NamedRecord& named, const Timestamp& timestamp) {
   }
 }
 
+// The records can name two other members: after two concurrent additions, or while a removal is still on its
+// way. The first row that applies decides:
+//
+// | the peer that             | stays, because                                                |
+// | has answered this process | it may be in sync                                             |
+// | is in --peers             | the records of a restored store may name a replaced member    |
+// | has the earliest record   | its addition would have barred the later ones, had they known |
+//
+// The other records stay, and count again once that peer is removed.
+void Membership::KeepOnePeerOfPair() {
+  if (options_.shape != Shape::kPair) return;
+  if (std::none_of(peers_.begin(), peers_.end(), IsIdentified)) {
+    for (const auto& [node_id, recorded] : records_) {
+      if (node_id != options_.node_id && recorded.record.state == MemberState::kMember)
+        EnsurePeer(node_id, recorded.record.address);
+    }
+  }
+  const auto rank = [this](const Peer& peer) {
+    const auto recorded = records_.find(peer.node_id());
+    return std::tuple(!IsIdentified(peer), !peer.has_answered(), !peer.is_seed(),
+                      recorded == records_.end() ? 0 : recorded->second.timestamp.counter);
+  };
+  const auto kept = std::ranges::min_element(peers_, {}, rank);
+  for (Peer& peer : peers_) {
+    if (&peer != &*kept && IsIdentified(peer))
+      Retire(&peer, absl::StrCat("it would be the third node of a pair, beside ", kept->node_id()));
+  }
+}
+
 // Makes sure that a member has a peer. An address from --peers takes precedence over the one in the record,
 // because the local operator knows best how to reach the node. The change must survive a crash before
 // anything is sent, because a restarting node asks all members about its incarnation.
@@ -593,6 +657,7 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
     if (peer.is_retired() || peer.address() != address || peer.node_id().empty()) continue;
     return MemberExists(absl::StrCat(address, " is the address of node ", peer.node_id(), ", a member"));
   }
+  if (absl::Status room = CheckRoomFor(address); !room.ok()) return room;
   MemberRecord record;
   record.address = address;
   if (before != nullptr) {
@@ -604,6 +669,18 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
   proposal.operations.push_back(RecordOperation(node_id, record));
   AddMissingRecords(&proposal);
   return proposal;
+}
+
+// An entry of --peers that has never answered counts, too, unless it has the address of the new node.
+absl::Status Membership::CheckRoomFor(const std::string& address) const {
+  if (options_.shape != Shape::kPair) return absl::OkStatus();
+  for (const Peer& peer : peers_) {
+    if (peer.is_retired() || peer.address() == address) continue;
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+                     absl::StrCat("cannot add ", address, ": a pair has only two nodes, ", options_.node_id,
+                                  " and ", peer.name(), "; to replace a node, remove it first"));
+  }
+  return absl::OkStatus();
 }
 
 absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Removal removal) const {

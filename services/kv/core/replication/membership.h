@@ -3,6 +3,8 @@
 // Members come from --peers, which contains addresses, and from membership records, which name nodes and
 // replicate like all other data. A peer is a member other than this node.
 //
+// A node of a pair has at most one identified peer, whatever --peers and the records say.
+//
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_MEMBERSHIP_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_MEMBERSHIP_H_
@@ -50,7 +52,7 @@ enum class Removal { kIfAway, kForced };
 enum class Authority {
   kNone,    // It may be cut off from a peer that serves in its place, so it always waits.
   kShared,  // Its peers may serve, too. It gives up the absent ones if it lacks room.
-  kSole,    // No peer can acknowledge a Redis write. So it also removes expired values at once.
+  kSole,    // No peer can acknowledge a write. So it also removes expired values at once.
 };
 
 // A member that delays the collection of tombstones.
@@ -77,6 +79,8 @@ class Membership {
   size_t rank() const;   // The number of members with a lower node id.
   // Whether this node or a peer, even a retired one, has the node id.
   bool IsKnown(const std::string& node_id) const;
+  // Whether the store shows any trace of another node.
+  bool HasEverHadPeer() const;
   // Whether the peer is connected, and has recently answered or confirmed a frame.
   bool IsAnswering(const Peer& peer) const;
   // Whether this node has the lowest id of all responding members, and so does the work for all of them.
@@ -119,9 +123,10 @@ class Membership {
   bool IsOutsider() const;
   // Whether the node has peers, and each one accepts it and has answered with this cluster id.
   bool AllShare(const ClusterId& id) const;
-  // Whether the store has been put among the hosts of another cluster: a foreign node has answered at an
-  // address of --peers, also before a restart, and this store has never met a member at any of them. A store
-  // that has met one treats a foreign node like an absent member, so a reused address does not stop it.
+  // Whether the store has been put among the hosts of another cluster: a node with a foreign id or another
+  // shape has answered at an address of --peers, also before a restart, and this store has never met a member
+  // at any of them. A store that has met one treats a foreign node like an absent member, so a reused address
+  // does not stop it.
   bool IsInForeignCluster() const;
   // Whether this store must keep its provisional id, although the answer has a final one. Suppose that a node
   // has run alone, and that its disk now replaces that of a member with the same node id. Its writes are
@@ -143,10 +148,14 @@ class Membership {
   bool IsRemoved(const std::string& node_id) const;  // Or null.
   // Adds or retires the peer that a new or changed record describes.
   void Apply(const NamedRecord& named, const Timestamp& timestamp);
+  // In a pair, retires all identified peers but one. Call it after a series of Apply.
+  void KeepOnePeerOfPair();
 
   // Plan a change, to be proposed in the same group or soon after. ALREADY_EXISTS (MEMBER_EXISTS): the node
-  // is a member, or another member has the address.
+  // is a member, or another member has the address. Errors of CheckRoomFor.
   absl::StatusOr<Proposal> PlanAddition(const std::string& node_id, const std::string& address) const;
+  // FAILED_PRECONDITION (SHAPE_MISMATCH) if a node at this address would be the third of a pair.
+  absl::Status CheckRoomFor(const std::string& address) const;
   // Without operations if the node is already removed. NOT_FOUND (MEMBER_UNKNOWN), INVALID_ARGUMENT
   // (MEMBER_IS_SELF), FAILED_PRECONDITION (MEMBER_IS_LIVE).
   absl::StatusOr<Proposal> PlanRemoval(const std::string& node_id, Removal removal) const;
@@ -192,6 +201,8 @@ class Membership {
   const Peer* FindMember(const std::string& node_id) const;
   bool IsRefused(const std::string& node_id, uint64_t birth) const;
   bool CheckIdentity(Peer* peer, const SyncAnswer& answer);
+  void NoteForeignSeed(const Peer& peer);
+  const Peer* SettledPeerOfPair() const;
   void MeasureClockOffset(Peer* peer, uint64_t round_trip_ms);
   bool ResolveDuplicate(Peer* peer, const SyncAnswer& answer);
   void EnsurePeer(const std::string& node_id, const std::string& address);

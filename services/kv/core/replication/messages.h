@@ -72,6 +72,7 @@ struct SyncMessage {
   Timestamp clock;  // When it was sent. Its origin is the sender's incarnation (0: undecided).
   std::string cluster;
   ClusterId cluster_id;
+  Shape shape = Shape::kCluster;
   uint64_t boot_id = 0;
   uint64_t receiver_incarnation = 0;
   VersionVector from;
@@ -113,7 +114,7 @@ enum class Refusal {
   kGap,
   kOtherIncarnation,
   kFenced,
-  kClusterMismatch,
+  kClusterMismatch,  // Also for another shape.
   kUnknownMember,
   kDuplicateNodeId,
   kSelf,
@@ -166,6 +167,7 @@ struct SyncAnswer : NodeReport {
   Timestamp clock;  // When it was sent. Its origin is the answering node's incarnation (0: undecided).
   Refusal refusal = Refusal::kNone;
   std::string cluster;
+  Shape shape = Shape::kCluster;
   uint64_t sequence = 0;
   // If requested; matches this version vector exactly.
   std::optional<std::array<Hash128, ContentHash::kBuckets>> buckets;

@@ -48,6 +48,19 @@ bool IsPossible(const State& state) {
          });
 }
 
+absl::Status CheckShape(Shape stored, Shape wanted, const Membership& members) {
+  if (stored == wanted || (wanted == Shape::kPair && !members.HasEverHadPeer())) return absl::OkStatus();
+  return Precondition(
+      reasons::kShapeMismatch,
+      stored == Shape::kPair
+          ? "the data belongs to a pair, but the options describe a cluster; add --pair, or move the data to "
+            "a "
+            "new cluster with 'lamppost dump' and 'lamppost load'"
+          : "the data belongs to a cluster with peers, but --pair, --witness or --redis-port describes a "
+            "pair; "
+            "remove those options, or move the data to a new pair with 'lamppost dump' and 'lamppost load'");
+}
+
 // Returns why the node needs a new incarnation, or null.
 const char* WhyNotContinue(const Origin& stored, const DataState& data, const Membership::Claims& claims) {
   if (stored.incarnation == 0)
@@ -143,6 +156,7 @@ Replica::Replica(ReplicaOptions options, const Store* store)
 absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, const Store* store) {
   std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
   if (absl::Status status = replica->Load(); !status.ok()) return status;
+  replica->node_.AdoptShape();
   replica->node_.DrawClusterId();
   replica->node_.StartClock();
   return replica;
@@ -191,6 +205,8 @@ absl::Status Replica::Load() {
   if (absl::Status status = members_.Load(*store_); !status.ok()) return status;
   node_.set_misplaced(members_.IsInForeignCluster());
   if (absl::Status status = LoadRecords(); !status.ok()) return status;
+  if (absl::Status status = CheckShape(state->shape, options_.shape, members_); !status.ok()) return status;
+  members_.KeepOnePeerOfPair();
   return data_.Load();
 }
 
@@ -228,7 +244,6 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   if (is_first_group_) {
     is_first_group_ = false;
     group_.output.urgency = Urgency::kMustBeStable;
-    if (node_.fence() == 0) Confirm(UINT64_MAX);
     return;
   }
   if (!started_ms_) {
@@ -704,6 +719,7 @@ void Replica::BecomeRemoved() {
 }
 
 void Replica::ProcessChangedRecords() {
+  bool have_members_changed = false;
   for (const std::string& key : data_.table()->TakeChangedSystemKeys()) {
     // The changed version is staged, so this does not read the store.
     const absl::StatusOr<const Version*> version = data_.table()->Find(key);
@@ -716,7 +732,9 @@ void Replica::ProcessChangedRecords() {
     if (auto extended = members_.ExtendRemoval(*named))
       corrections_.emplace_back(key, EncodeMemberRecord(*extended));
     ApplyRecord(*named, (*version)->timestamp);
+    have_members_changed = true;
   }
+  if (have_members_changed) members_.KeepOnePeerOfPair();
 }
 
 void Replica::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {

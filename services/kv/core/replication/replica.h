@@ -58,8 +58,9 @@ namespace lamppost::kv {
 class Replica {
  public:
   // Reads the node's state from the store. The first batch initialises an empty store. FAILED_PRECONDITION:
-  // the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH) or has an unknown
-  // format (FORMAT_UNKNOWN). DATA_LOSS: it is unreadable. The store must outlive the replica.
+  // the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH), has an unknown
+  // format (FORMAT_UNKNOWN), or another shape (SHAPE_MISMATCH). Only a store that never had a peer may become
+  // a pair. DATA_LOSS: it is unreadable. The store must outlive the replica.
   static absl::StatusOr<std::unique_ptr<Replica>> Open(ReplicaOptions options, const Store* store);
 
   // The clock of this node. It must have observed the counter of a client's request before Propose, and have
@@ -130,7 +131,7 @@ class Replica {
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
   // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
-  // the first group; otherwise that group confirms all writes.
+  // the first group.
   void SetFence(uint64_t fence);
   // A replica opens with Authority::kShared. A change takes effect with the next group.
   void SetAuthority(Authority authority) { authority_ = authority; }

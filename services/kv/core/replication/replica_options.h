@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "services/kv/core/replication/eviction_options.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
@@ -43,6 +44,7 @@ struct LedgerLimits {
 struct ReplicaOptions {
   std::string node_id;
   std::string cluster;
+  Shape shape = Shape::kCluster;
   std::vector<std::string> peer_addresses;  // The other members.
   // The store takes the place of a damaged one. If it is empty, the node is filling even before a peer
   // answers.

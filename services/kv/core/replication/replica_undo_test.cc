@@ -162,15 +162,6 @@ TEST_F(UndoTest, DoesNotRemoveAnExpiredValueThatMayBeUndone) {
   for (const auto node : {kA, kB}) EXPECT_EQ(ValuesAt(node), (Values{{"key", "kept"}}));
 }
 
-TEST_F(UndoTest, ANodeThatStartsWithoutAFenceConfirmsItsWrites) {
-  Put(kA, "key", "value");
-  ASSERT_TRUE(cluster_.replica(kA).HasUnconfirmed());
-  cluster_.Crash(kA, testing::Notice::kAtOnce);
-  ASSERT_TRUE(cluster_.Start(kA).ok());
-  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
-  EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo/", "undo0")->Valid());
-}
-
 TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
   ReportMemoryOfB(16 << 20);
   cluster_.Crash(kB, testing::Notice::kAtOnce);

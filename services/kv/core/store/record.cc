@@ -170,9 +170,10 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
     PutVarint(number, &out);
-  if (data.redis_writes.empty()) return out;
+  if (data.redis_writes.empty() && node.shape == Shape::kCluster) return out;
   PutVersionVector(data.redis_writes, &out);
   PutVarint(data.final_redis_counter, &out);
+  if (node.shape == Shape::kPair) out.push_back(static_cast<char>(Shape::kPair));
   return out;
 }
 
@@ -210,7 +211,11 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   if (!decoder.Done()) {
     state.redis_writes = GetVersionVector(&decoder);
     state.final_redis_counter = decoder.Varint();
-    if (state.redis_writes.empty()) return DamagedRecord("state");
+    if (!decoder.rest().empty()) {
+      state.shape = static_cast<Shape>(decoder.Byte());
+      if (state.shape != Shape::kPair) return DamagedRecord("state");
+    }
+    if (state.redis_writes.empty() && state.shape == Shape::kCluster) return DamagedRecord("state");
   }
   if (!decoder.Done()) return DamagedRecord("state");
   return state;

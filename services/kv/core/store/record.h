@@ -68,6 +68,9 @@ struct ClusterId {
   friend bool operator==(const ClusterId&, const ClusterId&) = default;
 };
 
+// A cluster has any number of nodes, and no leader. A pair has one or two nodes, and a primary.
+enum class Shape : uint8_t { kCluster, kPair };
+
 // The part of the state that concerns the node itself. Only LocalNode changes it.
 struct LocalState {
   uint64_t clock_limit = 0;  // No greater counter has been issued.
@@ -76,6 +79,7 @@ struct LocalState {
   bool removed = false;      // This node was removed from the cluster and writes nothing any more.
   bool joined = false;       // A peer has accepted this node as a member.
   ClusterId cluster_id;
+  Shape shape = Shape::kCluster;
 };
 
 // The position of an origin in a store's dictionary. Each store numbers the origins in its own order.

@@ -47,6 +47,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   ReplicaOptions options;
   options.node_id = node.spec.node_id;
   options.cluster = node.spec.cluster;
+  options.shape = node.spec.shape;
   options.peer_addresses = node.spec.peers;
   options.clock = node.clock;
   options.boot_id = SplitMix64(&random_);

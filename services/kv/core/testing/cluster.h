@@ -35,6 +35,7 @@ struct NodeSpec {
   std::string node_id;
   std::string cluster = "test";
   std::vector<std::string> peers;
+  Shape shape = Shape::kCluster;  // A pair has no Failover here, unless the test opens one.
 };
 
 // The settings that all nodes share.

@@ -26,6 +26,7 @@ struct Limits {
   size_t value_bytes_max = size_t{1} << 20;
   // The size of all keys and values of one Write. A single value of value_bytes_max always fits.
   size_t batch_bytes_max = size_t{2} << 20;
+  bool has_all_types = true;  // False in a cluster, which has no lists, sorted sets or streams.
 };
 
 // For an escaped key of a Redis client, kKeyBytesMax applies to the client's name; see databases.h.

@@ -91,11 +91,9 @@ std::string WitnessLines(const WitnessStatus& witness) {
 
 // The role is that of ROLE.
 std::string ReplicationLines(const Hub& hub, bool is_refused) {
-  const std::optional<FailoverStatus> published = hub.route().status();
-  const FailoverStatus status = published.value_or(FailoverStatus());
+  const FailoverStatus status = hub.route().status().value_or(FailoverStatus());
   return absl::StrCat(is_refused ? "role:slave\nmaster_link_status:down" : "role:master",
                       "\nconnected_slaves:", hub.statistics.answering_peers.load(),
-                      "\nlamppost_mode:", published ? "primary" : "independent",
                       "\nlamppost_primary:", status.primary, "\nlamppost_epoch:", status.epoch,
                       "\nlamppost_in_sync:", absl::StrJoin(status.in_sync, ","), "\n",
                       status.witness ? WitnessLines(*status.witness) : "");

@@ -29,10 +29,10 @@ void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
   if (absl::Status status = CheckNodeId(call->request().node_id()); !status.ok())
     return HandOverCall::Fail(std::move(call), status);
   if (!driver->route().status()) {
-    return HandOverCall::Fail(std::move(call),
-                              MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                                        "cannot hand over: there is no primary unless the node has "
-                                        "--redis-port and --redis-mode primary"));
+    return HandOverCall::Fail(
+        std::move(call),
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+                  "cannot hand over: the node belongs to a cluster, and only a pair has a primary"));
   }
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));
   const absl::Status refusal = driver->PostToFailover([pending](Failover* failover) {
@@ -54,8 +54,9 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
                                      node_context->node_id(), "; send the call to ", node_id, " itself"));
   }
   if (refusal.ok() && !driver->route().status()) {
-    refusal = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                        "cannot force the node to serve: it has no primary, and waits for no other node");
+    refusal =
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+                  "cannot force the node to serve: it belongs to a cluster, and waits for no other node");
   }
   if (!refusal.ok()) return HandOverCall::Fail(std::move(call), refusal);
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));

@@ -113,24 +113,15 @@ absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
                    " holds data of other nodes, which this cluster may have deleted since", kAdvice));
 }
 
-// The Redis fail-over serves two nodes, whichever of them has the mode primary. An entry of --peers that has
-// never answered counts, too, unless it has the address of the new node.
-absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const NodeIdentity& found,
-                                const std::string& address) {
-  bool has_peer = false;
-  std::string with_primary = found.has_primary_mode ? found.node_id : "";
-  for (const Peer& peer : replica.peers()) {
-    if (peer.is_retired() || peer.address() == address) continue;
-    has_peer = true;
-    if (peer.has_answered() && peer.report().fence != 0) with_primary = peer.node_id();
-  }
-  if (driver.route().status()) with_primary = replica.me().node_id;
-  if (!has_peer || with_primary.empty()) return absl::OkStatus();
+absl::Status CheckShape(const NodeIdentity& found, Shape own) {
+  if (found.shape.value_or(own) == own) return absl::OkStatus();
   return MakeError(
-      absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-      absl::StrCat("cannot add ", found.node_id.empty() ? address : found.node_id, ": ", with_primary,
-                   " has the Redis fail-over, which serves one or two nodes; remove a member "
-                   "first, or give every node --redis-mode independent"));
+      absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+      absl::StrCat("cannot add ", found.node_id, ": it belongs to a ",
+                   own == Shape::kPair
+                       ? "cluster, but this node to a pair; restart it with --pair"
+                       : "pair, but this node to a cluster; restart it with an empty data directory, "
+                         "and without --pair, --witness and --redis-port"));
 }
 
 // A Status call to another node, with everything that must outlive it.
@@ -189,7 +180,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
                                  probe->response.cluster_id(), HasDataOfOthers(probe->response),
-                                 probe->response.redis().mode() == v1::REDIS_MODE_PRIMARY});
+                                 probe->response.has_pair() ? Shape::kPair : Shape::kCluster});
       });
 }
 
@@ -262,12 +253,12 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
                     on_answer);
 }
 
-// A third node that is configured for the fail-over does not start, so waiting for it would not help.
+// The third node of a pair does not start, so waiting for it would not help.
 void MemberAdmin::ReportUnknown(std::unique_ptr<AddCall> call, const std::string& address,
                                 const absl::Status& why) {
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending, address, why](Replica* replica) {
-    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, {}, address);
+  PostCall(node_context_->driver(), pending, [pending, address, why](Replica* replica) {
+    const absl::Status room = replica->members().CheckRoomFor(address);
     AddCall::Fail(std::move(pending->call), room.ok() ? IdentityUnknown(address, why) : room);
   });
 }
@@ -281,8 +272,8 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& foun
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending, found, address](Replica* replica) {
     absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(found.node_id, address);
-    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, found, address);
-    if (proposal.ok() && !room.ok()) proposal = room;
+    const absl::Status shape = CheckShape(found, replica->options().shape);
+    if (proposal.ok() && !shape.ok()) proposal = shape;
     const absl::Status contents = CheckContents(found, replica->cluster_id());
     if (proposal.ok() && !contents.ok()) proposal = contents;
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));

@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -24,7 +25,7 @@ struct NodeIdentity {
   std::string cluster;
   std::string cluster_id;           // As in StatusResponse.
   bool has_data_of_others = false;  // It holds keys that other nodes may have written.
-  bool has_primary_mode = false;    // It has a Redis port in the mode primary.
+  std::optional<Shape> shape = {};  // Unset if the node has not answered.
 };
 
 // Returns a channel for one call to another node. credentials: null for plain text.

@@ -410,7 +410,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request, const Limit
     if (!converted.ok()) return converted.status();
     proposal.operations.push_back(*std::move(converted));
   }
-  if (absl::Status status = AddLoads(request, limits.value_bytes_max, &proposal); !status.ok()) return status;
+  if (absl::Status status = AddLoads(request, limits, &proposal); !status.ok()) return status;
   return Complete(std::move(proposal), request);
 }
 

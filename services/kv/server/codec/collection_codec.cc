@@ -342,10 +342,10 @@ Value DigestOf(const v1::LoadOperation& load) {
   return {Value::Kind::kText, absl::StrCat(XXH3_64bits_withSeed(bytes.data(), bytes.size(), load.replace()))};
 }
 
-absl::Status AddLoads(const v1::WriteRequest& request, size_t value_bytes_max, Proposal* proposal) {
+absl::Status AddLoads(const v1::WriteRequest& request, const Limits& limits, Proposal* proposal) {
   if (std::ranges::none_of(request.operations(), &v1::WriteOperation::has_load)) return absl::OkStatus();
   auto batch = std::make_shared<LoadBatch>();
-  batch->value_bytes_max = value_bytes_max;
+  batch->value_bytes_max = limits.value_bytes_max;
   for (int i = 0; i < request.operations_size(); ++i) {
     const Operation& operation = proposal->operations[static_cast<size_t>(i)];
     if (!request.operations(i).has_load()) {
@@ -354,6 +354,12 @@ absl::Status AddLoads(const v1::WriteRequest& request, size_t value_bytes_max, P
     }
     absl::StatusOr<Load> load = ParseLoad(request.operations(i).load(), operation.As<action::Put>()->expiry);
     if (!load.ok()) return load.status();
+    if (!limits.has_all_types && !HasFields(load->kind)) {
+      return MakeError(
+          absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+          absl::StrCat("cannot load a ", NameOf(load->kind),
+                       ": a cluster has only values, counters, maps and sets; use a pair (--pair)"));
+    }
     batch->loads[operation.key] = *std::move(load);
     batch->conditions[operation.key] = operation.condition;
   }

@@ -50,9 +50,9 @@ absl::Status ReadCollection(const StoreReader& snapshot, const v1::GetRequest& r
 // Returns the Put that stands for a load in the checks and the fingerprint of a proposal.
 Value DigestOf(const v1::LoadOperation& load);
 // Lets the proposal write the loads of the request in the place of their Puts. INVALID_ARGUMENT:
-// FIELDS_MISSING, FIELD_INVALID, VALUE_MISSING. REQUIRES: the proposal has one operation for each of the
-// request.
-absl::Status AddLoads(const v1::WriteRequest& request, size_t value_bytes_max, Proposal* proposal);
+// FIELDS_MISSING, FIELD_INVALID, VALUE_MISSING. FAILED_PRECONDITION: SHAPE_MISMATCH. REQUIRES: the proposal
+// has one operation for each of the request.
+absl::Status AddLoads(const v1::WriteRequest& request, const Limits& limits, Proposal* proposal);
 
 }  // namespace lamppost::kv
 

@@ -374,6 +374,7 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
   sync.clock = FromProto(message.clock());
   sync.cluster = message.cluster();
   sync.cluster_id = ClusterIdOf(message);
+  sync.shape = message.pair() ? Shape::kPair : Shape::kCluster;
   sync.boot_id = message.boot_id();
   sync.receiver_incarnation = message.receiver_incarnation();
   sync.from = FromProto(message.from());
@@ -439,6 +440,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   ToProto(sync.clock, message.mutable_clock());
   message.set_cluster(sync.cluster);
   SetClusterId(sync.cluster_id, &message);
+  message.set_pair(sync.shape == Shape::kPair);
   message.set_boot_id(sync.boot_id);
   message.set_receiver_incarnation(sync.receiver_incarnation);
   ToProto(sync.from, message.mutable_from());
@@ -480,6 +482,7 @@ absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_vie
   answer.refusal = RefusalFromProto(message.refusal());
   answer.cluster = message.cluster();
   answer.cluster_id = ClusterIdOf(message);
+  answer.shape = message.pair() ? Shape::kPair : Shape::kCluster;
   answer.boot_id = message.boot_id();
   answer.version_vector = FromProto(message.version_vector());
   answer.durable_version_vector = FromProto(message.durable_version_vector());
@@ -525,6 +528,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   message.set_refusal(static_cast<v1::SyncRefusal>(answer.refusal));
   message.set_cluster(answer.cluster);
   SetClusterId(answer.cluster_id, &message);
+  message.set_pair(answer.shape == Shape::kPair);
   message.set_boot_id(answer.boot_id);
   ToProto(answer.version_vector, message.mutable_version_vector());
   ToProto(answer.durable_version_vector, message.mutable_durable_version_vector());

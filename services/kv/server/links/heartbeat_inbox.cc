@@ -18,8 +18,8 @@ absl::StatusOr<Heartbeat> HeartbeatInbox::Check(const grpc::CallbackServerContex
   if (!certified.ok()) return certified.status();
   node_context_->CountAnswer(context);
   if (!node_context_->driver()->has_failover()) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
-                     "this node takes no heartbeats: it has no Redis port, or --redis-mode independent");
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+                     "this node takes no heartbeats: it belongs to a cluster, not to a pair");
   }
   if (in.Length() > kRequestBytesMax)
     return InvalidInput(reasons::kMessageInvalid, "a heartbeat is too large");

@@ -92,6 +92,8 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
   }
   if (!status.peers().empty())
     return Unfit("has peers, so two nodes could win a claim; use a lamppost-kv without --peers");
+  if (status.has_pair())
+    return Unfit("belongs to a pair; use a lamppost-kv without --pair, --witness and --redis-port");
   if (status.durability() != v1::DURABILITY_SYNC)
     return Unfit("runs with --durability interval, so it could forget a claim; restart it with sync");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)

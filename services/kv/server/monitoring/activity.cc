@@ -31,10 +31,10 @@ constexpr uint64_t kConflictWindowMs = 60'000;
 // During a large command, a primary and its replicas exchange only the heartbeats of the fail-over. Without
 // them, one of the two would leave the in-sync set.
 bool HasHeartbeats(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
-  const v1::RedisStatus& redis = status.redis();
-  const auto is_in_sync = [&](const std::string& id) { return absl::c_linear_search(redis.in_sync(), id); };
+  const v1::PairStatus& pair = status.pair();
+  const auto is_in_sync = [&](const std::string& id) { return absl::c_linear_search(pair.in_sync(), id); };
   return is_in_sync(status.node_id()) && is_in_sync(peer.node_id()) &&
-         (redis.primary() == status.node_id() || redis.primary() == peer.node_id());
+         (pair.primary() == status.node_id() || pair.primary() == peer.node_id());
 }
 
 v1::Health HealthOf(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
@@ -99,7 +99,7 @@ void ActivityLog::Observe(const v1::StatusResponse& status, uint64_t unix_ms) {
     judges_from_ms_ = now_ms_ + kSilenceMsMax;
   }
   ObserveNode(status);
-  ObserveRedis(status.redis());
+  ObservePair(status.pair());
   std::map<std::string, PeerHistory> peers;
   for (const v1::PeerStatus& peer : status.peers()) {
     const auto known = peers_.find(peer.address());
@@ -188,10 +188,9 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
                       RoundedByteSize(status.disk_free_bytes()), " are free"));
 }
 
-void ActivityLog::ObserveRedis(const v1::RedisStatus& redis) {
-  if (std::exchange(redis_detail_, redis.detail()) == redis.detail() || redis.detail().empty()) return;
-  Keep(redis.other_mode_members().empty() ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
-       absl::StrCat("Redis: ", redis.detail()));
+void ActivityLog::ObservePair(const v1::PairStatus& pair) {
+  if (std::exchange(pair_detail_, pair.detail()) == pair.detail() || pair.detail().empty()) return;
+  Keep(v1::SEVERITY_INFO, absl::StrCat("Pair: ", pair.detail()));
 }
 
 void ActivityLog::ObserveConflicts(uint64_t conflicts) {

@@ -60,7 +60,7 @@ class ActivityLog {
   void ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* history);
   void ObserveDivergence(const v1::PeerStatus& peer, PeerHistory* history);
   void ObserveNode(const v1::StatusResponse& status);
-  void ObserveRedis(const v1::RedisStatus& redis);
+  void ObservePair(const v1::PairStatus& pair);
   void ObserveConflicts(uint64_t conflicts);
   void ObserveNumbers(const v1::StatusResponse& status);
   // Keep only lists the event, because another part of the node logs it. Report also logs it.
@@ -75,7 +75,7 @@ class ActivityLog {
   std::map<std::string, PeerHistory> peers_;          // By address.
   v1::NodeState state_ = v1::NODE_STATE_UNSPECIFIED;  // Until the first status.
   v1::WriteRefusal write_refusal_ = v1::WRITE_REFUSAL_UNSPECIFIED;
-  std::string redis_detail_;
+  std::string pair_detail_;
   bool is_disk_nearly_full_ = false;
   uint64_t reported_conflicts_ = 0;
   std::optional<uint64_t> first_conflict_ms_;  // Of those that are not reported yet.

@@ -60,11 +60,11 @@ TEST_F(ActivityTest, WritesOnTheirWayAreInSync) {
 
 TEST_F(ActivityTest, ABusyPrimaryIsNotUnreachable) {
   status_.set_node_id("A");
-  status_.mutable_redis()->set_primary("B");
-  for (const char* id : {"A", "B"}) status_.mutable_redis()->add_in_sync(id);
+  status_.mutable_pair()->set_primary("B");
+  for (const char* id : {"A", "B"}) status_.mutable_pair()->add_in_sync(id);
   peer_->set_last_answer_ms(20'000);
   EXPECT_EQ(HealthNow(), v1::HEALTH_IN_SYNC);
-  status_.mutable_redis()->clear_primary();
+  status_.mutable_pair()->clear_primary();
   EXPECT_EQ(HealthNow(), v1::HEALTH_UNREACHABLE);
 }
 

@@ -222,34 +222,34 @@ void AddConflicts(const ReplicaFacts& replica, MetricFamilies* families) {
 }
 
 void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
-  const v1::RedisStatus& redis = status.redis();
-  AddGauge(families, "lamppost_kv_redis_primary", "1 if this node is the primary of the Redis port.",
-           redis.primary() == status.node_id() ? 1 : 0);
-  AddGauge(families, "lamppost_kv_redis_epoch", "The newest epoch that this node knows.",
-           static_cast<double>(redis.epoch()));
-  MetricFamilyBuilder in_sync(MetricType::Gauge, "lamppost_kv_redis_in_sync",
+  const v1::PairStatus& pair = status.pair();
+  AddGauge(families, "lamppost_kv_pair_primary", "1 if this node is the primary of its pair.",
+           pair.primary() == status.node_id() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_pair_epoch", "The newest epoch that this node knows.",
+           static_cast<double>(pair.epoch()));
+  MetricFamilyBuilder in_sync(MetricType::Gauge, "lamppost_kv_pair_in_sync",
                               "1 if the member is in the in-sync set of that epoch.");
   const auto add = [&](const std::string& node) {
-    const bool is_in_sync = std::ranges::find(redis.in_sync(), node) != redis.in_sync().end();
+    const bool is_in_sync = std::ranges::find(pair.in_sync(), node) != pair.in_sync().end();
     in_sync.Add(is_in_sync ? 1 : 0, {{"node", node}});
   };
   add(status.node_id());
   for (const v1::PeerStatus& peer : status.peers()) add(NameOf(peer));
   in_sync.MoveTo(families);
-  AddCounter(families, "lamppost_kv_redis_primaries_met_total",
+  AddCounter(families, "lamppost_kv_pair_primaries_met_total",
              "How often this node, as a primary, has met another one after a cut.",
-             static_cast<double>(redis.primaries_met()));
-  AddCounter(families, "lamppost_kv_redis_undone_keys_total",
+             static_cast<double>(pair.primaries_met()));
+  AddCounter(families, "lamppost_kv_pair_undone_keys_total",
              "Keys whose unacknowledged writes this node has undone as a former primary.",
-             static_cast<double>(redis.undone_keys()));
-  AddGauge(families, "lamppost_kv_redis_witness", "1 if this node has a witness.",
-           redis.witness().url().empty() ? 0 : 1);
-  AddGauge(families, "lamppost_kv_redis_witness_protected",
+             static_cast<double>(pair.undone_keys()));
+  AddGauge(families, "lamppost_kv_pair_witness", "1 if this node has a witness.",
+           pair.witness().url().empty() ? 0 : 1);
+  AddGauge(families, "lamppost_kv_pair_witness_protected",
            "1 if the witness would let either node serve without the other.",
-           redis.has_witness() && redis.witness().problem().empty() ? 1 : 0);
-  AddGauge(families, "lamppost_kv_redis_witness_answers",
+           pair.has_witness() && pair.witness().problem().empty() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_pair_witness_answers",
            "1 if the latest call to the witness has succeeded, and the witness is fit for its task.",
-           redis.witness().answers() ? 1 : 0);
+           pair.witness().answers() ? 1 : 0);
 }
 
 void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
@@ -286,7 +286,7 @@ void AddReplica(const ReplicaFacts& replica, MetricFamilies* families) {
   AddVersionVector(replica.status, families);
   AddStability(replica, families);
   AddConflicts(replica, families);
-  if (replica.status.has_redis()) AddPrimary(replica.status, families);
+  if (replica.status.has_pair()) AddPrimary(replica.status, families);
   AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other replicas.",
            static_cast<double>(replica.held_replies));
   AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other replicas.",
