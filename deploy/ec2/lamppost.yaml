@@ -12,7 +12,7 @@ Metadata:
       - Label: {default: All that the labs need}
         Parameters: [Mode, PackageUrl, PackageSha256, KeyName]
       - Label: {default: Only for production}
-        Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr, SecretName, RedisPasswordSha256, WitnessUrl]
+        Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr, SecretName, Pair, RedisPasswordSha256, WitnessUrl]
       - Label: {default: Further settings}
         Parameters: [SshCidr, ClusterName, Clock, Functions, ImageId, LabImageId, InstanceType, DataGiB]
 
@@ -42,7 +42,7 @@ Parameters:
     Type: String
     Description: >-
       Decides between concurrent writes. hybrid: the later write wins, as applications expect; logical: counts 1, 2, 3,
-      for teaching; auto: hybrid with a Redis password, otherwise logical
+      for teaching; auto: hybrid in a pair, otherwise logical
     Default: auto
     AllowedValues: [auto, hybrid, logical]
   SecretName:
@@ -50,6 +50,13 @@ Parameters:
     Description: The SecureString in Parameter Store that contains the output of 'lamppost secret new'
     Default: /lamppost/secret
     AllowedPattern: (/[A-Za-z0-9._-]+)+
+  Pair:
+    Type: String
+    Description: >-
+      Whether two nodes form a pair, whose primary serves all clients; a Redis password or a witness implies it. The
+      data keeps its shape
+    Default: "false"
+    AllowedValues: ["true", "false"]
   RedisPasswordSha256:
     Type: String
     Description: The SHA-256 of a long random password, to serve Redis clients on port 6379; empty for no Redis port
@@ -58,8 +65,7 @@ Parameters:
   WitnessUrl:
     Type: String
     Description: >-
-      For two nodes with a Redis password: the URL of a running witness, which keeps locks, ids and queues exact during
-      a cut; empty for none
+      For two nodes: the URL of a running witness, which keeps locks, ids and queues exact during a cut; empty for none
     Default: ""
     AllowedPattern: (https://[A-Za-z0-9.-]+:[0-9]{1,5})?
     ConstraintDescription: a URL such as https://10.0.0.3:8000
@@ -85,7 +91,7 @@ Parameters:
     AllowedPattern: (subnet-[0-9a-f]+)?
   SubnetC:
     Type: String
-    Description: The subnet of node C, or empty for two nodes, which a Redis password requires
+    Description: The subnet of node C, or empty for two nodes, which a pair requires
     Default: ""
     AllowedPattern: (subnet-[0-9a-f]+)?
   ClientCidr:
@@ -132,8 +138,6 @@ Rules:
           - !Equals [!Ref SubnetB, ""]
           - !Equals [!Ref SubnetC, ""]
         AssertDescription: The labs get a new VPC. Leave VpcId and the subnets empty.
-      - Assert: !Equals [!Ref RedisPasswordSha256, ""]
-        AssertDescription: The labs open all ports within their VPC. Leave RedisPasswordSha256 empty.
   Production:
     RuleCondition: !Equals [!Ref Mode, production]
     Assertions:
@@ -142,16 +146,16 @@ Rules:
           - !Not [!Equals [!Ref SubnetA, ""]]
           - !Not [!Equals [!Ref SubnetB, ""]]
         AssertDescription: Production runs in your VPC. Set VpcId, SubnetA and SubnetB, or set Mode to labs.
-  RedisPort:
-    RuleCondition: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
+  PairOfTwo:
+    RuleCondition: !Or
+      - !Equals [!Ref Pair, "true"]
+      - !Not [!Equals [!Ref RedisPasswordSha256, ""]]
+      - !Not [!Equals [!Ref WitnessUrl, ""]]
     Assertions:
+      - Assert: !Equals [!Ref Mode, production]
+        AssertDescription: The labs are a cluster. Leave RedisPasswordSha256 and WitnessUrl empty, and Pair false.
       - Assert: !Equals [!Ref SubnetC, ""]
-        AssertDescription: The Redis fail-over serves two nodes. Leave SubnetC empty, and consider WitnessUrl.
-  Witness:
-    RuleCondition: !Not [!Equals [!Ref WitnessUrl, ""]]
-    Assertions:
-      - Assert: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
-        AssertDescription: A witness protects only Redis clients. Set RedisPasswordSha256.
+        AssertDescription: A pair has only two nodes. Leave SubnetC empty, and consider WitnessUrl.
 
 Conditions:
   IsLabs: !Equals [!Ref Mode, labs]
@@ -163,8 +167,8 @@ Conditions:
 
 Mappings:
   # The script that each instance runs once, as root. Lines before it set MODE, ROLE, NODE_ID, PORT, PEERS, CLUSTER,
-  # CLOCK, REDIS_SHA256, WITNESS_URL, REGION, SECRET_NAME, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts runs
-  # the same text on test hosts.
+  # CLOCK, PAIR, REDIS_SHA256, WITNESS_URL, REGION, SECRET_NAME, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts
+  # runs the same text on test hosts.
   UserData:
     Script:
       Text: |
@@ -251,8 +255,10 @@ Mappings:
             settings+=(REDIS_PORT=6379)
           fi
           [ -z "${WITNESS_URL:-}" ] || settings+=("WITNESS=$WITNESS_URL")
+          # Also with a witness, so that its removal leaves a pair.
+          if [ "${PAIR:-}" = true ] || [ -n "$REDIS_SHA256${WITNESS_URL:-}" ]; then settings+=(PAIR=true); fi
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
-          # With a Redis port, this waits up to 30 seconds for the other node; with a witness, without a limit.
+          # In a pair, this waits up to 30 seconds for the other node; with a witness, without a limit.
           systemctl enable --now "lamppost-kv@$NODE_ID"
         }
 
@@ -344,7 +350,7 @@ Resources:
       IpProtocol: tcp
       FromPort: 8000
       ToPort: 8002
-      Description: replication, and Redis connections that a replica passes on to the primary
+      Description: replication, and the clients that a replica passes on to the primary
   FunctionsFromWithin:
     Type: AWS::EC2::SecurityGroupIngress
     Condition: HasFunctions
@@ -444,7 +450,7 @@ Resources:
             - !If [HasNodeC, !Sub "PEERS+=,${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
             - !Sub REGION=${AWS::Region} SECRET_NAME=${SecretName}
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
-            - !Sub WITNESS_URL=${WitnessUrl}
+            - !Sub PAIR=${Pair} WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !Sub SIGNAL_URL='${Signals}'
             - !FindInMap [UserData, Script, Text]
@@ -466,7 +472,7 @@ Resources:
             - !If [HasNodeC, !Sub "PEERS+=,${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
             - !Sub REGION=${AWS::Region} SECRET_NAME=${SecretName}
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
-            - !Sub WITNESS_URL=${WitnessUrl}
+            - !Sub PAIR=${Pair} WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !Sub SIGNAL_URL='${Signals}'
             - !FindInMap [UserData, Script, Text]

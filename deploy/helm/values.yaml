@@ -13,7 +13,11 @@ image:
   tag: ""          # Empty: the chart's appVersion.
   pullSecrets: []  # The names of Secrets for a private registry.
 
-# The number of nodes. Each node stores all data. More than two need redis.mode=independent.
+# pair: one or two nodes, whose primary serves all clients. cluster: any number of nodes, without a leader or a Redis
+# port. The data keeps its shape, so an upgrade cannot change this. See docs/failover.md.
+shape: pair
+
+# The number of nodes. Each node stores all data. More than two need shape=cluster.
 replicas: 2
 
 # The volume of each node. Kubernetes does not allow changes after the installation.
@@ -27,9 +31,11 @@ resources:
   limits: {memory: 512Mi}
 
 redis:
-  # primary: one or two nodes act as one Redis. independent: each node runs its own clients' commands.
-  # See docs/failover.md.
-  mode: primary
+  # Whether a pair also serves Redis clients.
+  enabled: true
+
+# Only for a pair.
+failover:
   # After this time without a heartbeat, a node counts as lost: from 1s to 30s. Raise it on a noisy network.
   # Then also set LAMPPOST_KV_DRAIN_MS in env to at least this time plus 3 s, and keep wait at least as long.
   timeout: 2s
@@ -37,7 +43,7 @@ redis:
   # when their DNS caches expire, which usually takes up to 30 seconds. With a witness, the witness decides instead.
   wait: 60s
 
-# With a witness, only one of two nodes serves Redis clients during a cut, so locks, ids and queues stay exact.
+# With a witness, only one of two nodes serves during a cut, so locks, ids and queues stay exact.
 witness:
   # Starts a witness, which needs a third host.
   enabled: false

@@ -9,7 +9,7 @@ import pathlib
 import subprocess
 import unittest
 
-from tests.compatibility.contents import CLUSTER, answer_to, contents_of
+from tests.compatibility.contents import CLUSTER, answer_to, contents_of, elements_of
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, start, wait_for
 
 
@@ -38,6 +38,14 @@ class FixtureTests:
         self.assert_retries_are_recognised(node, self.expected["node_retries"])
         visits = int(node.json("get", "visits")["value"])
         self.assertEqual(int(node.json("incr", "visits")["value"]), visits + 1)
+
+    def test_node_of_a_pair_opens_the_data_directory(self):
+        if "pair" not in self.expected:
+            self.skipTest("the stores of this release have no shape")
+        node = self.enterContext(Node("P", "--cluster", CLUSTER, "--pair"))
+        self.unpack("pair.tar.gz", node)
+        start(node)
+        self.assertEqual(elements_of(node), self.expected["pair"])
 
     def test_snapshot_can_be_restored(self):
         node = self.enterContext(Node("A", "--cluster", CLUSTER))

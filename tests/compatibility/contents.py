@@ -20,14 +20,19 @@ def conflict_of(record):
             "loser": version_of(record["loser"]), "winner": version_of(record["winner"])}
 
 
+def elements_of(node):
+    """Returns the lists, sorted sets and streams."""
+    dumped = map(json.loads, node.cli("dump", "-").splitlines())
+    return [only(line, "key", "type", "elements", "stream") for line in dumped if "elements" in line]
+
+
 def contents_of(node):
     """Returns what a node has stored. Omits everything that depends on its process or on the time."""
     explained = ("visits", "cart", "tags", "table/deleted", "log/deleted")
-    dumped = map(json.loads, node.cli("dump", "-").splitlines())
     return {
         **only(node.json("status"), "content_hash", "keys", "tombstones", "ledger_entries", "ledger_open"),
         "entries": list(map(version_of, node.json("scan")["entries"])),
-        "elements": [only(line, "key", "type", "elements", "stream") for line in dumped if "elements" in line],
+        "elements": elements_of(node),
         "versions": {key: version_of(node.json("explain", key, exit_codes=(0, 1))["current"]) for key in explained},
         "conflicts": list(map(conflict_of, node.json("conflicts")["conflicts"])),
         "members": {member["node_id"]: member["state"] for member in node.json("member", "list")["members"]},

@@ -6,6 +6,7 @@ usage: record.py PACKAGE     prints the new folder
 |----------------|------------------------------------------------------------------------------------|
 | node.tar.gz    | the data directory of node A after a power failure: tables and a write-ahead log   |
 | node.snap      | a snapshot of the same data                                                        |
+| pair.tar.gz    | the data directory of the only node of a pair, with the types that only a pair has |
 | rpc.tar.gz     | the data directory of a function server after a power failure                      |
 | sync.hex       | the requests with which A fills the new node D, and then pushes further writes     |
 | answer.hex     | a response of A to D                                                               |
@@ -25,11 +26,11 @@ import sys
 import tarfile
 
 from tests.compatibility import sync_links
-from tests.compatibility.contents import CLUSTER, answer_to, contents_of
+from tests.compatibility.contents import CLUSTER, answer_to, contents_of, elements_of
 from tests.support.nodes import FunctionServer, Node, Programs, start, temporary_folder, wait_for, wait_until_equal
 
 # The fixtures name these ports, so the nodes of the test call them. No test listens there.
-PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907}
+PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907, "P": 7908}
 
 
 def address(name):
@@ -37,7 +38,7 @@ def address(name):
 
 
 def write_every_kind(node, prefix):
-    """Writes each kind of value and of amendment. Returns requests with ids."""
+    """Writes each kind of value and of amendment that a cluster has. Returns requests with ids."""
     def write(*lines):
         node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
 
@@ -45,10 +46,7 @@ def write_every_kind(node, prefix):
           {"key": "expiring", "value": "1", "ttl": "1h"}, {"key": "renewed", "value": "2", "ttl": "1h"},
           {"key": "persisted", "value": "3", "ttl": "1h"}, {"key": "deleted", "value": "4"},
           {"key": "counter", "value": "-40"}, {"key": "map", "map": {"kept": "a", "removed": "b"}, "ttl": "1h"},
-          {"key": "set", "set": ["kept", "removed"]}, {"key": "deleted-set", "set": ["gone"]},
-          {"key": "list", "type": "list", "elements": ["a", "b" * 200]},
-          {"key": "sorted-set", "type": "sorted set", "elements": [["a", "1.5"], ["b", "-inf"]]},
-          {"key": "stream", "type": "stream", "elements": [["7-1", "field", "value"]]})
+          {"key": "set", "set": ["kept", "removed"]}, {"key": "deleted-set", "set": ["gone"]})
     write({"key": "renewed", "event": "expire", "ttl": "2h"}, {"key": "persisted", "event": "persist"},
           {"key": "deleted", "event": "delete"}, {"key": "counter", "delta": -2},
           {"key": "deleted-set", "event": "delete"},
@@ -133,6 +131,23 @@ def record_node(a, b, c, folder):
     return expected
 
 
+def record_pair(node, folder):
+    lines = [{"key": "list", "type": "list", "elements": ["a", "b" * 200]},
+             {"key": "sorted-set", "type": "sorted set", "elements": [["a", "1.5"], ["b", "-inf"]]},
+             {"key": "stream", "type": "stream", "elements": [["7-1", "field", "value"]]}]
+
+    def write(prefix):
+        node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
+
+    start(node)
+    write("table/")
+    restart(node)
+    write("log/")
+    expected = {"pair": elements_of(node)}
+    pack(node, folder / "pair.tar.gz")
+    return expected
+
+
 def record_sync(a, d, folder):
     start(a)
     a.cli("member", "add", address("proxy to D"), "--id", "D")
@@ -165,12 +180,14 @@ def record(programs, folder):
     settings = {"programs": programs, "environment": future}
     a, b, c = (Node(name, *options, ",".join(map(address, "ABC")), port=PORTS[name], **settings) for name in "ABC")
     d = Node("D", *options, address("proxy to A"), port=PORTS["D"], **settings)
+    pair = Node("P", "--cluster", CLUSTER, "--pair", port=PORTS["P"], **settings)
     functions = FunctionServer("--id", "R", port=PORTS["R"], **settings)
     with contextlib.ExitStack() as stack:
-        for server in a, b, c, d, functions:
+        for server in a, b, c, d, pair, functions:
             stack.enter_context(server)
         expected = record_node(a, b, c, folder)
         expected |= record_sync(a, d, folder)
+        expected |= record_pair(pair, folder)
         expected |= record_calls(functions, folder)
     (folder / "expected.json").write_text(to_lines(expected) + "\n", encoding="utf-8")
 

@@ -117,7 +117,7 @@ class ManifestTest(NamespaceTest):
             "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
             "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "podMonitor": True,
             "tlsSecret": "tls", "tlsHosts": ["redis.example"],
-            "redis": {"mode": "independent", "timeout": "5s", "wait": "forever"},
+            "shape": "cluster",
             "spreadStrictly": False, "podLabels": {"team": "a"}, "podAnnotations": {"note": "b"},
             "priorityClassName": "system-cluster-critical", "podSecurityContext": {"runAsUser": 1000680000},
             "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
@@ -125,20 +125,25 @@ class ManifestTest(NamespaceTest):
         }
         release = "a-lamppost-with-29-characters"
         for values, images in [({}, {f"lamppost:{VERSION}"}),
-                               ({"replicas": 1, "functions": functions}, {f"lamppost:{VERSION}"}),
+                               ({"replicas": 1, "functions": functions, "redis": {"enabled": False},
+                                 "failover": {"timeout": "5s", "wait": "forever"}}, {f"lamppost:{VERSION}"}),
                                (everything, {"example/kv:1", "example/f:2"})]:
             write(f"{self.work}/values.json", json.dumps(values))
             self.sh('helm lint --strict "$CHART" --values values.json\n'
-                    f'helm upgrade --install {release} "$CHART" --values values.json --set storage.className=fast')
+                    f'helm uninstall {release} --ignore-not-found --wait\n'
+                    f'helm install {release} "$CHART" --values values.json --set storage.className=fast')
             owners = json.loads(self.sh("kubectl get statefulsets,deployments --output json"))["items"]
             self.assertEqual(len(owners), 2 if "functions" in values else 1)
             pods = [self.admit(owner["spec"]["template"]) for owner in owners]
             self.assertEqual({pod["spec"]["containers"][0]["image"] for pod in pods}, images)
+            for container in pods[0]["spec"]["initContainers"] + pods[0]["spec"]["containers"]:
+                settings = {each["name"]: each.get("value") for each in container["env"]}
+                self.assertEqual([settings.get(f"LAMPPOST_KV_{name}") for name in ("PAIR", "REDIS_PORT")],
+                                 [None if "shape" in values else "true", None if values else "6379"])
+                if "failover" in values:
+                    self.assertEqual(settings["LAMPPOST_KV_FAILOVER_TIMEOUT"], "5s")
         variables = pods[0]["spec"]["containers"][0]["env"]
         self.assertIn({"name": "LAMPPOST_KV_VALUE_BYTES_MAX", "value": "2000000"}, variables)
-        for container in pods[0]["spec"]["initContainers"] + pods[0]["spec"]["containers"]:
-            self.assertIn({"name": "LAMPPOST_KV_REDIS_MODE", "value": "independent"}, container["env"])
-            self.assertIn({"name": "LAMPPOST_KV_FAILOVER_TIMEOUT", "value": "5s"}, container["env"])
         self.sh(f"kubectl get podmonitor {release}")
 
         template = owners[0]["spec"]["template"]
@@ -205,14 +210,26 @@ class ManifestTest(NamespaceTest):
         (node,) = install("witness.url=http://elsewhere:8000")
         assert_names(node, "http://elsewhere:8000")
 
+    def test_shape_cannot_change(self):
+        for before, after in ("pair", "cluster"), ("cluster", "pair"):
+            self.sh(f'helm install {before} "$CHART" --set shape={before}')
+            upgrade = self.attempt(f'helm upgrade {before} "$CHART" --set shape={after}')
+            self.assertRegex(upgrade.stderr, f"belongs to a {before}.*lamppost dump")
+            applied = self.attempt(f'helm template {before} "$CHART" --namespace {self.namespace} --set shape={after} |'
+                                   "kubectl apply -f -")
+            self.assertRegex(applied.stderr, "StatefulSet.* is invalid")
+            nodes = json.loads(self.sh(f"kubectl get statefulset {before}-lamppost --output json"))
+            self.assertEqual(nodes["metadata"]["generation"], 1)
+
     def test_mistakes_are_rejected(self):
         for arguments, message in [("a --set replica=3", "replica"),
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
-                                   ("a --set redis.mode=single", "mode"),
-                                   ("a --set replicas=3", "set replicas=2, or first switch to redis.mode=independent"),
+                                   ("a --set shape=single", "shape"),
+                                   ("a --set redis.mode=primary", "mode"),
+                                   ("a --set replicas=3", "a pair has only two nodes"),
                                    ("a --set witness.enabled=true,replicas=3", "replicas=2"),
-                                   ("a --set witness.url=http://w:1,redis.mode=independent", "redis.mode=primary"),
+                                   ("a --set witness.url=http://w:1,shape=cluster", "shape=pair"),
                                    ("a --set witness.enabled=true,witness.url=http://w:1", "two witnesses"),
                                    ("a --set witness.url=http://w:1,tlsSecret=tls", "https://"),
                                    ("a --set fullnameOverride=" + "a" * 30, "at most 29")]:
@@ -231,7 +248,7 @@ class ClusterTest(NamespaceTest):
         self.addCleanup(self.kubelet.close)
         self.addCleanup(dns.thaw)
         self.written = []
-        self.mode = "primary"
+        self.is_pair = True
 
     def details(self):
         return "\n".join(["", *self.kubelet.errors, self.attempt("tail -n 25 *.log").stdout])
@@ -249,12 +266,6 @@ class ClusterTest(NamespaceTest):
 
     def use_tls(self):
         self.environment |= {"LAMPPOST_TLS_CA": "tls/ca.crt", "LAMPPOST_TOKEN_FILE": "tls/app.token"}
-
-    def change_mode(self, commands):
-        """Takes an upgrade of two nodes that sets redis.mode."""
-        self.sh(commands)
-        self.mode = re.search(r"redis.mode=(\w+)", commands)[1]
-        self.assert_converges(2)
 
     def load(self, count):
         """Writes keys to a cluster of two nodes."""
@@ -292,7 +303,7 @@ class ClusterTest(NamespaceTest):
         def agree():
             statuses = [self.status(ordinal) for ordinal in range(count)]
             return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == "0"
-                       and set(status["redis"]["in_sync"]) == (names if self.mode == "primary" else set())
+                       and set(status.get("pair", {}).get("in_sync", [])) == (names if self.is_pair else set())
                        and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
                        for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
 
@@ -306,7 +317,7 @@ class ClusterTest(NamespaceTest):
     def assert_protected(self):
         for ordinal in range(2):
             self.wait_for(f"protection at pod {ordinal}",
-                          lambda i=ordinal: self.status(i).get("redis", {}).get("witness", {}).get("problem") == "")
+                          lambda i=ordinal: self.status(i).get("pair", {}).get("witness", {}).get("problem") == "")
 
     def assert_waits(self, ordinals):
         """The pods ask for a source of data several times, and neither become ready nor answer clients."""
@@ -319,16 +330,16 @@ class ClusterTest(NamespaceTest):
                 self.assertFalse(self.pod(ordinal).was_ready)
             time.sleep(2)
 
-    def test_plain_text(self):
-        self.assertIn("STATUS: deployed", self.sh(documented("Install")[0]))
+    def test_cluster(self):
+        self.is_pair = False
+        installation = documented("Install")[0].replace("--wait", "--wait --set shape=cluster", 1)
+        self.assertIn("STATUS: deployed", self.sh(installation))
         self.assert_converges(2)
         self.assertEqual(self.status(0)["clock_kind"], "CLOCK_KIND_HYBRID")
-        self.assertEqual(self.sh("redis-cli -h lamppost GET key-0"), "value\n")
         with urllib.request.urlopen(f"http://{self.pod(0).address}:9100/metrics", timeout=60) as metrics:
             self.assertIn(b"lamppost_kv_keys", metrics.read())
-        self.change_mode(documented("Add a node")[0])
         self.check_growing("kubectl scale statefulset lamppost --replicas=3\n"
-                           "kubectl rollout status statefulset lamppost --timeout=5m\n" + documented("Add a node")[1])
+                           "kubectl rollout status statefulset lamppost --timeout=5m\n" + documented("Add a node")[0])
         self.check_disruption_budget()
         self.check_empty_pods_wait_for_the_pod_with_data()
         self.check_removed_node_stays_removed()
@@ -337,6 +348,10 @@ class ClusterTest(NamespaceTest):
         self.sh("".join(documented("TLS and tokens")[:3]))
         self.use_tls()
         self.assert_converges(3)
+        self.check_restart_with_stale_names(3, lost=[0])
+        self.sh(documented("Remove a node")[0])
+        self.assert_converges(2)
+        self.check_growing(documented("Add a node")[0])
 
     def test_tls(self):
         self.sh("".join(documented("TLS and tokens")[:2]))
@@ -358,14 +373,6 @@ class ClusterTest(NamespaceTest):
         self.assert_converges(2)
         self.assertNotEqual(self.pod(1).volumes["data"], before.volumes["data"])
 
-        self.change_mode(documented("Add a node")[0])
-        self.check_growing(documented("Add a node")[1])
-        self.check_restart_with_stale_names(3, lost=[0])
-        self.sh(documented("Remove a node")[0])
-        self.assert_converges(2)
-        self.check_growing(documented("Add a node")[1])
-        self.sh(documented("Remove a node")[0])
-        self.change_mode(documented("Remove a node")[1])
         self.check_upgrade()
         self.check_function_servers()
 
@@ -387,7 +394,7 @@ class ClusterTest(NamespaceTest):
         self.assert_protected()
 
     def test_witness_can_be_added_secured_and_removed(self):
-        self.sh(documented("Install")[0])
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set redis.enabled=false", 1))
         self.assert_converges(2)
         (addition,) = documented("A witness")
         self.sh(addition)
@@ -401,7 +408,7 @@ class ClusterTest(NamespaceTest):
                          self.sh("cat tls/witness"))
         self.sh(addition.replace("enabled=true", "enabled=false"))
         self.assert_converges(2)
-        self.assertEqual([self.status(ordinal)["redis"].get("witness") for ordinal in range(2)], [None, None])
+        self.assertEqual([self.status(ordinal)["pair"].get("witness") for ordinal in range(2)], [None, None])
 
     def test_dependency_with_assigned_ids(self):
         self.sh("helm create shop; rm -r shop/templates")
@@ -549,7 +556,7 @@ class ClusterTest(NamespaceTest):
         self.assertIn("delete pvc", deletion)
         # kubectl has scaled this StatefulSet before.
         self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))
-        self.sh(documented("Add a node")[1].replace("--wait", "", 1))
+        self.sh(documented("Add a node")[0].replace("--wait", "", 1))
         self.wait_for("the node to learn of its removal", lambda: self.status(2).get("state") == "NODE_STATE_REMOVED")
         self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
         self.assert_converges(2)

@@ -237,12 +237,12 @@ class TemplateTest(unittest.TestCase):
         self.assertRegex(" ".join(production_stack(Mode="labs", RedisPasswordSha256="0" * 64).broken_rules()),
                          "Leave VpcId.*Leave RedisPasswordSha256")
 
-    def test_redis_port_needs_two_nodes_and_a_witness_needs_a_redis_port(self):
+    def test_a_pair_needs_two_nodes_but_no_redis_port(self):
         self.assertEqual(production_stack(SubnetC="subnet-c").broken_rules(), [])
-        self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", RedisPasswordSha256="0" * 64).broken_rules()),
-                         "two nodes. Leave SubnetC empty")
-        self.assertRegex(" ".join(production_stack(WitnessUrl="https://w:8000").broken_rules()),
-                         "Set RedisPasswordSha256")
+        for pair in {"Pair": "true"}, {"WitnessUrl": "https://w:8000"}, {"RedisPasswordSha256": "0" * 64}:
+            self.assertEqual(production_stack(**pair).broken_rules(), [])
+            self.assertRegex(" ".join(production_stack(SubnetC="subnet-c", **pair).broken_rules()),
+                             "two nodes. Leave SubnetC empty")
 
     def test_only_the_nodes_of_production_may_read_the_secret(self):
         for section, expected in ("The labs", []), ("Production", ["NodeA", "NodeB", "NodeC"]):
@@ -401,7 +401,7 @@ class UserDataTest(HostsTestCase):
 
     def boot_with_witness(self):
         """Returns a stack of two nodes, and their hosts with that of a witness, which does not run yet."""
-        stack = production_stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false")
+        stack = production_stack(Functions="false")
         instances = self.boot(stack, [*stack.instances(), "Witness"])
         stack.values["WitnessUrl"] = f"https://{instances['Witness'].address}:8000"
         self.assertEqual(stack.broken_rules(), [])
@@ -422,10 +422,10 @@ class UserDataTest(HostsTestCase):
             {blocks_of("ec2", "A witness")[0]}""")
         self.assertEqual(self.run_user_data_at_once(stack, instances), [None, None])
         self.assertEqual(self.signals, {"kv-A": "SUCCESS: kv-A serves", "kv-B": "SUCCESS: kv-B serves"})
-        redis = f"REDISCLI_AUTH={PASSWORD} timeout 10 redis-cli"
-        self.assertEqual(instances["NodeA"].run(f"{redis} INCR x"), "1\n")
+        self.assertIn("LAMPPOST_KV_PAIR=true", instances["NodeA"].run("cat /etc/lamppost/kv-A.env"))
+        self.assertEqual(instances["NodeA"].run("lamppost -o raw incr x").strip(), "1")
         instances["NodeA"].power_off()
-        hosts.wait_for("B to serve alone", lambda: instances["NodeB"].ask(f"{redis} GET x") == "1\n")
+        hosts.wait_for("B to serve alone", lambda: instances["NodeB"].ask("lamppost -o raw get x").strip() == "1")
 
     def test_stack_fails_if_its_witness_does_not_answer(self):
         stack, instances = self.boot_with_witness()

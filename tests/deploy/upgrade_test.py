@@ -8,7 +8,6 @@ import collections
 import contextlib
 import itertools
 import os
-import subprocess
 import threading
 import time
 import unittest
@@ -16,8 +15,8 @@ import unittest
 import lamppost
 
 from tests.redis.resp import Connection, Error
-from tests.redis.servers import INDEPENDENT, RedisNode
-from tests.support.nodes import TIMEOUT_S, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
+from tests.redis.servers import RedisNode
+from tests.support.nodes import TIMEOUT_S, Node, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
 
 # Each client finishes this many rounds in every mix of versions.
 ROUNDS_PER_STAY = 3
@@ -68,21 +67,17 @@ class RedisClient:
     """Repeats a command at the next node after a broken connection or LOADING, as Redis clients behind a proxy do.
 
     Its increments count once only if a stopping node answers every command that it has executed.
-    `interrupted` counts, by name and key, the commands that were sent but got no reply.
     """
 
     def __init__(self, nodes):
         self.ports = collections.deque(node.redis_port for node in nodes)
         self.connection = None
-        self.interrupted = collections.Counter()
 
     def call(self, *words):
         def attempt():
             with contextlib.suppress(ConnectionError):
                 self.connection = self.connection or Connection(self.ports[0])
-                self.interrupted[words[:2]] += 1
                 reply = self.connection.call(*words)
-                self.interrupted[words[:2]] -= 1
                 if not isinstance(reply, Error):
                     return True
                 assert reply.text.startswith("LOADING"), f"{words}: {reply.text}"
@@ -165,10 +160,6 @@ def as_text(value):
     return value.decode() if isinstance(value, bytes) else value
 
 
-def has_primary(programs):
-    return "--redis-mode" in subprocess.check_output([programs.kv, "--help"], text=True)
-
-
 class UpgradeTest(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(temporary_folder())
@@ -176,14 +167,14 @@ class UpgradeTest(unittest.TestCase):
         self.new = Programs.unpack(os.environ["LAMPPOST_PACKAGE"], self.folder / "new")
         self.nodes, self.writers = [], []
 
-    def test_two_nodes(self):
-        self.upgrade_and_go_back("AB")
+    def test_pair(self):
+        self.upgrade_and_go_back("AB", RedisNode)
 
-    def test_three_independent_nodes(self):
-        self.upgrade_and_go_back("ABC", *INDEPENDENT)
+    def test_cluster(self):
+        self.upgrade_and_go_back("ABC", Node)
 
-    def upgrade_and_go_back(self, node_ids, *options):
-        self.nodes = self.enterContext(cluster(node_ids, *options, kind=RedisNode, programs=self.old))
+    def upgrade_and_go_back(self, node_ids, kind):
+        self.nodes = self.enterContext(cluster(node_ids, kind=kind, programs=self.old))
         self.start_writers()
         self.stay()
         for programs, node in itertools.product([self.new, self.old], self.nodes):
@@ -202,11 +193,13 @@ class UpgradeTest(unittest.TestCase):
               f"writes, the longest in {max(w.longest_round_s for w in self.writers):.1f} s", flush=True)
 
     def start_writers(self):
-        """Every node is the first choice of a Python client and a Redis client, so every restart interrupts some."""
+        """Every node is the first choice of a client of each of its ports, so every restart interrupts some."""
         clients = {"cli": CommandLineClient(self.nodes, self.old, self.folder / "session")}
         for index, node in enumerate(self.nodes):
             preferred = self.nodes[index:] + self.nodes[:index]
-            clients |= {f"python-{node.id}": PythonClient(preferred), f"redis-{node.id}": RedisClient(preferred)}
+            clients[f"python-{node.id}"] = PythonClient(preferred)
+            if isinstance(node, RedisNode):
+                clients[f"redis-{node.id}"] = RedisClient(preferred)
         for name, client in clients.items():
             self.writers.append(Writer(name, client))
             self.writers[-1].start()
@@ -228,20 +221,6 @@ class UpgradeTest(unittest.TestCase):
         with lamppost.Client([node.address], timeout_s=TIMEOUT_S) as client:
             stored = {entry.key: as_text(entry.value) for entry in client.scan()}
         expected = acknowledged_by(self.writers)
-        if has_primary(self.old) != has_primary(self.new):
-            self.allow_repeated_increments(expected, stored)
         differences = {key: (expected.get(key), stored.get(key)) for key in expected.keys() | stored.keys()
                        if expected.get(key) != stored.get(key)}
         self.assertFalse(differences, f"keys with their expected and their stored value at {node.id}")
-
-    def allow_repeated_increments(self, expected, stored):
-        """A change of the Redis mode closes all connections at once, so an interrupted increment may have counted."""
-        def allow(wanted, found, name, repeats):
-            if 0 <= int(found[name]) - int(wanted[name]) <= repeats:
-                wanted[name] = found[name]
-
-        interrupted = {w.name: w.client.interrupted for w in self.writers if isinstance(w.client, RedisClient)}
-        allow(expected, stored, "rounds", sum(each["INCR", "rounds"] for each in interrupted.values()))
-        key = "rounds by writer"
-        for name, each in interrupted.items():
-            allow(expected[key], stored[key], name, each["HINCRBY", key])

@@ -14,7 +14,7 @@ class WitnessedHosts(TwoHosts):
         return self.perform("".join(blocks_of("operations", section)))
 
     def pair_status(self, node):
-        return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("redis", {})
+        return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("pair", {})
 
     def await_refusal(self, node):
         hosts.wait_for(f"{node} to refuse", lambda: "LOADING" in "".join(self.redis(node, "GET session:1")), LIMIT_S)

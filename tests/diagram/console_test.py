@@ -24,10 +24,10 @@ ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.text
 
 
 class WithConsole(unittest.TestCase):
-    def open(self, ids="ABC", *flags, **options):
+    def open(self, ids="ABC", *console_flags, **options):
         self.cluster = self.enterContext(Cluster(ids, **options))
         self.browser = self.enterContext(Browser(find_chromium()))
-        self.console, address = self.cluster.start_console(*flags)
+        self.console, address = self.cluster.start_console(*console_flags)
         reader = Reader(Page(self.browser, address))
         self.addCleanup(reader.check_log)
         reader.sees("#headline", "^Served and safe")
@@ -145,7 +145,7 @@ class KeysTest(WithConsole):
         reader.sees("#listing", "cart:")
 
     def test_shows_collections_and_pages_through_a_large_map(self):
-        reader = self.open("AB")
+        reader = self.open("AB", flags=["--pair"])
         lines = [{"key": "jobs", "type": "list", "elements": ["a", "b"]},
                  {"key": "large", "map": dict.fromkeys(["first", "second"], "x " * 300_000)}]
         self.cluster.nodes["A"].cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in lines))
@@ -161,7 +161,7 @@ class KeysTest(WithConsole):
         reader.until("document.querySelector('#key-edit, #key-more') === null")
 
     def test_pages_through_a_sorted_set_and_shows_a_stream(self):
-        reader = self.open("AB")
+        reader = self.open("AB", flags=["--pair"])
         lines = [{"key": "scores", "type": "sorted set", "elements": [[f"é{i}", str(-i)] for i in range(250)]},
                  {"key": "events", "type": "stream",
                   "elements": [["1-1", "long", "x" * 300, "bytes", {"data": "/w=="}], ["2-0", MARKUP, ""]]}]

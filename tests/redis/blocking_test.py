@@ -1,4 +1,4 @@
-"""Tests the commands that wait for elements, on one node, on independent nodes, and with a primary."""
+"""Tests the commands that wait for elements, on one node and at a pair."""
 
 import concurrent.futures
 import contextlib
@@ -10,8 +10,8 @@ import struct
 import time
 
 from tests.redis.resp import NULL_ARRAY, Other, encode
-from tests.redis.servers import INDEPENDENT, ServerTest, make_primary, wait_until_in_sync
-from tests.support.nodes import wait_for, wait_until_converged
+from tests.redis.servers import ServerTest, cut_apart, heal, make_primary, wait_until_in_sync
+from tests.support.nodes import wait_for
 
 MIB = 1 << 20
 
@@ -169,29 +169,6 @@ class OneNodeTest(BlockingTest):
         self.assertEqual(waiting.read_until_closed(), [])
 
 
-class IndependentNodesTest(BlockingTest):
-    def setUp(self):
-        self.a, self.b = self.start_pair(*INDEPENDENT)
-
-    def test_elements_from_the_other_node_serve_clients_in_order(self):
-        clients = [self.block(self.b, "BLPOP k 0") for _ in range(5)]
-        sorting, reading = self.block(self.b, "BZPOPMAX z 0"), self.block(self.b, "XREAD BLOCK 0 STREAMS s $")
-        self.connect(self.a).pipeline("RPUSH k 0 1 2", "RPUSH k 3", "RPUSH k 4 5", "ZADD z 1 m", "XADD s 1-1 f v")
-        self.assertEqual([int(client.read()[1]) for client in clients], list(range(5)))
-        self.assertEqual([sorting.read(), reading.read()], [[b"z", b"m", b"1"], [[b"s", [[b"1-1", [b"f", b"v"]]]]]])
-        wait_for("the pops to reach A", lambda: self.a.call("LRANGE", "k", 0, -1) == [b"5"])
-
-    def test_both_sides_of_a_cut_pop_an_element_and_its_end_serves_clients(self):
-        self.a.call("RPUSH", "k", "twice")
-        wait_until_converged([self.a, self.b])
-        self.a.cli("fault", "cut", "A", "B")
-        self.assertEqual([node.call("BLPOP", "k", 0) for node in (self.a, self.b)], [[b"k", b"twice"]] * 2)
-        waiting = self.block(self.b, "BLPOP k 0")
-        self.a.call("RPUSH", "k", "late")
-        self.a.cli("fault", "clear")
-        self.assertEqual(waiting.read(), [b"k", b"late"])
-
-
 class PrimaryTest(BlockingTest):
     def setUp(self):
         self.a, self.b = self.nodes = self.start_pair()
@@ -225,3 +202,14 @@ class PrimaryTest(BlockingTest):
         self.assertEqual([client.read_until_closed() for client in clients], [[], []])
         wait_until_in_sync(*self.nodes)
         self.assertEqual(self.a.call("LRANGE", "k", 0, -1), [b"a"])
+
+    def test_both_sides_of_a_cut_pop_an_element_and_its_end_serves_clients(self):
+        self.a.call("RPUSH", "k", "twice")
+        cut_apart(*self.nodes)
+        self.assertEqual([node.call("BLPOP", "k", 0) for node in self.nodes], [[b"k", b"twice"]] * 2)
+        waiting = {node: self.block(node, f"BLPOP for-{node.id} 0") for node in self.nodes}
+        self.a.call("RPUSH", "for-B", "late")
+        self.b.call("RPUSH", "for-A", "late")
+        heal(*self.nodes)
+        primary = wait_until_in_sync(*self.nodes)
+        self.assertEqual(waiting[primary].read(), [f"for-{primary.id}".encode(), b"late"])

@@ -5,8 +5,8 @@ import subprocess
 import time
 
 from tests.redis.network import two_hosts
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, environment_with_clock
-from tests.support.nodes import PROGRAMS, FunctionServer, start, wait_for, wait_until_converged
+from tests.redis.servers import ServerTest, environment_with_clock, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, FunctionServer, Node, start, wait_for, wait_until_converged
 
 DAY_S = 86400
 KV = "lamppost.kv.v1.KvService/"
@@ -47,15 +47,18 @@ def cut(a, b):
 
 class ForgedClockTest(ServerTest):
     def test_the_later_write_still_wins(self):
-        a, b = self.start_pair(*INDEPENDENT)
+        a, b = self.start_pair()
         a.post(KV + "Get", key="x", clock={"counter": counter_in(DAY_S)})
         a.cli("put", "x", "first", "--replicas", 2)
         cut(a, b)
+        for node in a, b:
+            wait_until_in_sync(node)
         for _ in range(20):
             a.call("SET", "x", "busier")
         b.call("SET", "x", "later")
         for node in a, b:
             node.post(ADMIN + "ClearLinkFaults")
+        wait_until_in_sync(a, b)
         wait_until_converged([a, b])
         self.assertEqual(a.call("GET", "x"), b"later")
 
@@ -107,8 +110,8 @@ class WrongWallClockTest(ServerTest):
 
     def setUp(self):
         environment = environment_with_clock("+1h")
-        self.b = self.enterContext(RedisNode("B", *INDEPENDENT, environment=environment))
-        self.a = self.enterContext(RedisNode("A", *INDEPENDENT, "--peers", self.b.address))
+        self.b = self.enterContext(Node("B", "--clock", "hybrid", environment=environment))
+        self.a = self.enterContext(Node("A", "--clock", "hybrid", "--peers", self.b.address))
         start(self.b)
         self.put = self.b.post(KV + "Put", key="x", value={"text": "at B"})
         self.session = self.folder() / "session"
@@ -123,13 +126,13 @@ class WrongWallClockTest(ServerTest):
         load = subprocess.run([PROGRAMS.cli, "--node", self.a.address, "--timeout", "3s", "load", "-", "--session",
                                self.session], input=b'{"key":"x","value":"at A"}', capture_output=True, check=False)
         self.assertRegex(load.stderr, b"SESSION_AHEAD|DEADLINE")
-        self.assertIsNone(self.a.call("GET", "x"))
+        self.a.cli("get", "x", exit_codes=(1,))
         self.assertLess(lead_s(self.a), 1)
 
         self.b.start()
         self.a.cli("put", "x", "at A", "--session", self.session)
         wait_until_converged([self.a, self.b])
-        self.assertEqual(self.b.call("GET", "x"), b"at A")
+        self.assertEqual(self.b.json("get", "x")["value"]["text"], "at A")
 
     def test_the_cluster_works_and_reports_the_lead(self):
         start(self.a, self.b)

@@ -6,7 +6,7 @@ import subprocess
 import time
 
 from tests.redis.contents import LARGE, contents, differing_keys, fill
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
+from tests.redis.servers import RedisNode, ServerTest, cut_apart, heal, make_primary
 from tests.support.nodes import PROGRAMS, wait_for, wait_until_converged
 
 
@@ -104,14 +104,13 @@ class CopyTest(ServerTest):
         self.assertEqual([subscriber.read()[-1] for _ in range(4)], [b"rpush", b"lpop", b"del", b"set"])
 
     def test_large_events_and_conflicts_reach_peers_and_clients(self):
-        a, b = nodes = self.start_pair(*INDEPENDENT)
-        a.cli("fault", "cut", "A", "B")
+        a, b = nodes = self.start_pair()
+        cut_apart(a, b)
         a.call("SET", "batch:first", "x" * 60_000)
         a.call("MSET", *(word for i in range(4) for word in (f"batch:{i}", "x" * ((2 << 20) - 100))))
         for node in nodes:
             node.call("SET", "k", node.id * (3 << 20))
-        a.cli("fault", "clear")
-        wait_until_converged(nodes)
+        heal(a, b)
         self.assertEqual(len(b.cli("watch", "batch:", "--from-beginning", "--limit", 5, "-o", "raw").splitlines()), 5)
         self.assertEqual(len(b.json("explain", "k")["rivals"]), 1)
 
@@ -120,11 +119,12 @@ class RescueTest(ServerTest):
     """A's store has writes that B lacks. Each test then rescues that store at B."""
 
     def setUp(self):
-        self.a, self.b = nodes = self.start_pair(*INDEPENDENT)
-        self.at_a, self.at_b = self.connect(self.a), self.connect(self.b)
+        self.a, self.b = self.start_pair()
+        make_primary(self.a, [self.a, self.b])
+        self.at_a = self.connect(self.a)
         self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1")
-        wait_until_converged(nodes)
-        self.a.cli("fault", "cut", "A", "B")
+        cut_apart(self.a, self.b)
+        self.at_b = self.connect(self.b)
 
     def rescue(self, emptied=()):
         """Loads the rescued lines, and returns the doubtful ones. First waits until B has removed the emptied keys."""

@@ -6,7 +6,7 @@ import shutil
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import INDEPENDENT, ServerTest, make_primary, wait_until_in_sync
+from tests.redis.servers import ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import start, wait_for, wait_until_converged
 
 MIB = 1 << 20
@@ -133,7 +133,8 @@ class CollectionsTest(ServerTest):
 
 class TombstonesTest(ServerTest):
     def test_pops_cost_no_write_to_another_key_at_a_host_with_an_empty_disk(self):
-        a, b = self.start_pair(*INDEPENDENT, "--clock", "logical")
+        a, b = self.start_pair("--clock", "logical", "--failover-wait", "2s")
+        make_primary(a, [a, b])
         self.connect(a).pipeline("RPUSH queue first", *["RPUSH queue job", "RPOP queue"] * 100)
         wait_for("A to collect the tombstones", lambda: int(a.json("status").get("tombstones", 0)) == 0)
         b.stop()
@@ -144,6 +145,7 @@ class TombstonesTest(ServerTest):
         wait_for("B to take a write", lambda: not isinstance(b.call("SADD", "set", "b"), Error))
         b.call("INCRBY", "counter", 10)
         start(a)
+        wait_until_in_sync(a, b)
         wait_until_converged([a, b])
         self.assertEqual(self.connect(a).pipeline("SMEMBERS set", "GET counter"), [[b"a", b"b"], b"10"])
 

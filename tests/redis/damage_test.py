@@ -13,7 +13,7 @@ import subprocess
 import threading
 
 from tests.redis.resp import Connection, Error, is_refusal
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
+from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
 from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.support.nodes import PROGRAMS, cluster, start, wait_for, wait_until_converged
 
@@ -331,7 +331,7 @@ class WithoutWitnessTest(DamageTest):
         self.assertTrue(self.assert_later_writes(a))
 
     def test_a_node_of_another_cluster_with_the_same_names_does_not_vouch(self):
-        (a, _), (_, stranger) = (self.enterContext(cluster("AB", *INDEPENDENT, kind=RedisNode)) for _ in range(2))
+        (a, _), (_, stranger) = (self.enterContext(cluster("AB", kind=RedisNode)) for _ in range(2))
         a.kill()
         (a.data / "CURRENT").unlink()
         (a.data / "PEERS").unlink()

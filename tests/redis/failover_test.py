@@ -14,7 +14,7 @@ import time
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import Connection, encode, is_refusal
-from tests.redis.servers import INDEPENDENT, ServerTest, make_primary, wait_until_in_sync
+from tests.redis.servers import ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import Node, wait_for, wait_until_converged
 
 SLACK_S = 10
@@ -322,7 +322,7 @@ class HangTest(FailoverTest):
         log_before = sleeper.log()
         sleeper.thaw()
         wait_for(f"{sleeper.id} to give up on {other.id}", lambda: sleeper.roles().in_sync == {sleeper.id} or
-                 "Redis clients wait" in sleeper.log().removeprefix(log_before))
+                 "clients wait" in sleeper.log().removeprefix(log_before))
         self.assertIsNone(sleeper.roles().primary)
         client = self.send(sleeper, "SET", "lock", "second", "NX")
         other.start()
@@ -391,50 +391,3 @@ class StopTest(FailoverTest):
         self.assert_time("the longest pause of a rolling restart", counters.longest_pause_s(), 1)
         for node in nodes:
             self.assertIn("hands over: it is stopping", node.log())
-
-    def test_a_rolling_restart_changes_the_mode_to_primary(self):
-        a, b = nodes = self.start_hosts(*INDEPENDENT, "--failover-wait", f"{QUIET_S}s")
-
-        def change_mode(node):
-            node.stop()
-            node.options[node.options.index("independent")] = "primary"
-            node.start()
-            wait_until_converged(nodes)
-
-        began_s = time.monotonic()
-        change_mode(a)
-        self.assertGreater(time.monotonic() - began_s, QUIET_S)
-        for node, other, mode in (a, b, "REDIS_MODE_PRIMARY"), (b, a, "REDIS_MODE_INDEPENDENT"):
-            wait_for("the other mode", lambda node=node: node.pair_status().get("otherModeMembers"))
-            status = node.json("status")["redis"]
-            self.assertEqual((status["mode"], status["other_mode_members"]), (mode, [other.id]))
-            self.assertEqual(node.call("SET", node.id, 1), "OK")
-        change_mode(b)
-        wait_until_in_sync(a, b)
-        self.assertEqual([node.json("status")["redis"]["mode"] for node in nodes], ["REDIS_MODE_PRIMARY"] * 2)
-        self.assertEqual(b.call("MGET", "A", "B"), [b"1", b"1"])
-
-
-class IndependentTest(FailoverTest):
-    def test_a_node_that_wakes_discards_the_waiting_requests(self):
-        a, b = self.start_hosts(*INDEPENDENT)
-        opened = self.open(a)
-        self.assertEqual(opened.pipeline("SET k old", "WAIT 1 0"), ["OK", 1])
-        self.freeze(a)
-        opened.send(encode("SET", "k", "opened"))
-        unaccepted = self.send(a, "SET", "k", "unaccepted")
-        self.assertEqual(b.call("DEL", "k"), 1)
-        time.sleep(HANG_S)
-        a.thaw()
-        self.assert_no_reply(opened, unaccepted)
-        wait_until_converged([a, b])
-        self.assertIsNone(b.call("GET", "k"))
-
-    def test_sigterm_waits_until_the_peer_has_the_writes(self):
-        a, b = self.start_hosts(*INDEPENDENT)
-        self.cable.limit(20e6)
-        writes = [("SET", f"k{i}", os.urandom(100_000)) for i in range(40)]
-        self.assertEqual(self.connect(a).pipeline(*writes), ["OK"] * len(writes))
-        a.stop()
-        self.cable.cut()
-        self.assertEqual(b.call("DBSIZE"), len(writes))

@@ -8,9 +8,9 @@ import time
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import NULL_ARRAY, Error, encode
-from tests.redis.servers import INDEPENDENT, ServerTest
+from tests.redis.servers import NodeWithRoles, ServerTest
 from tests.support.disk import Disk
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for, wait_until_converged
 
 KV = "lamppost.kv.v1.KvService/"
 QUIET_S = 0.3  # For a reply that must not arrive. On a slow machine, the tests only check less.
@@ -275,8 +275,14 @@ class GrpcTest(FsyncTest):
         self.start_hosts()
         self.check_that_no_node_shows_a_put(self.a, self.b)
 
-    def test_without_a_primary_no_node_shows_a_put_before_the_fsync_of_its_origin(self):
-        self.start_hosts(*INDEPENDENT)
+    def test_in_a_cluster_no_node_shows_a_put_before_the_fsync_of_its_origin(self):
+        disks = Disk(self.folder()), Disk(self.folder())
+        nodes = self.a, self.b = [self.enterContext(NodeWithRoles(node_id, environment=disk.environment))
+                                  for node_id, disk in zip("AB", disks)]
+        self.disks = dict(zip(nodes, disks))
+        for node in nodes:
+            node.options += ["--peers", f"{self.a.address},{self.b.address}"]
+        start(*nodes)
         self.check_that_no_node_shows_a_put(self.a)
 
     def test_a_put_waits_for_the_disk_of_the_peer_only_if_it_asks_for_replicas(self):

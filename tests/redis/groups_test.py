@@ -6,8 +6,8 @@ import time
 from tests.redis import blocking_test
 from tests.redis.contents import contents, fill
 from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import INDEPENDENT, Redis, ServerTest, wait_until_in_sync
-from tests.support.nodes import wait_for, wait_until_converged
+from tests.redis.servers import Redis, ServerTest, TwoPrimariesTest, wait_until_in_sync
+from tests.support.nodes import wait_for
 
 WAIT = "XREADGROUP GROUP g {} BLOCK 0 STREAMS s >"
 
@@ -133,21 +133,18 @@ class TwoNodesTest(ServerTest):
         self.assertEqual((read(client, "b"), read(client, "a", position=0)), (["3-0"], ["2-0"]))
 
 
-class CutTest(ServerTest):
+class CutTest(TwoPrimariesTest):
     """Plays cases of the section on consumer groups in docs/merging.md. The writes of B are later than those of A."""
 
     def setUp(self):
-        self.nodes = self.start_pair(*INDEPENDENT)
-        self.a, self.b = map(self.connect, self.nodes)
+        super().setUp()
         create(self.a, 3)
 
     @contextlib.contextmanager
-    def cut(self):
-        wait_until_converged(self.nodes)
-        self.nodes[0].cli("fault", "cut", "A", "B")
+    def apart(self):
+        self.cut()
         yield
-        self.nodes[0].cli("fault", "clear")
-        wait_until_converged(self.nodes)
+        self.heal()
         self.assertEqual(contents(self.a), contents(self.b))
         self.assertEqual(int(self.nodes[0].json("status").get("ledger_open", 0)), 0)
 
@@ -156,14 +153,14 @@ class CutTest(ServerTest):
         return self.b
 
     def test_the_later_position_and_the_later_delivery_win(self):
-        with self.cut():
+        with self.apart():
             self.assertEqual((read(self.a, "a"), self.a.call("XACK", "s", "g", 1, 3)), (["1-0", "2-0", "3-0"], 2))
             self.assertEqual(read(self.later_b(), "b", 2), ["1-0", "2-0"])
         self.assertEqual(pending(self.a), {"1-0": "b", "2-0": "b"})
         self.assertEqual((read(self.a, "a", position=0), read(self.a, "a")), ([], ["3-0"]))
 
     def test_a_group_skips_the_entries_that_merge_in_before_its_position(self):
-        with self.cut():
+        with self.apart():
             self.a.call("XADD", "s", 4, "f", "v")
             self.later_b().call("XADD", "s", 5, "f", "v")
             read(self.b, "b")
@@ -172,13 +169,13 @@ class CutTest(ServerTest):
         self.assertEqual(read(self.a, "a"), ["4-0", "5-0"])
 
     def test_a_delivery_does_not_revive_a_stream(self):
-        with self.cut():
+        with self.apart():
             self.a.call("DEL", "s")
             read(self.later_b(), "b")
         self.assertEqual(self.b.pipeline("EXISTS s", "XADD s 1 f v", "XINFO GROUPS s"), [0, b"1-0", []])
 
     def test_pending_entries_keep_a_deleted_consumer_but_not_a_destroyed_group(self):
-        with self.cut():
+        with self.apart():
             self.a.call("XGROUP", "CREATE", "s", "h", 0)
             self.a.pipeline("XREADGROUP GROUP g a STREAMS s >", "XREADGROUP GROUP h a STREAMS s >")
             self.later_b().pipeline("XGROUP CREATECONSUMER s g a", "XGROUP DELCONSUMER s g a",

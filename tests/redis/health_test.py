@@ -1,18 +1,20 @@
 """Tests that a node is healthy only if clients should come to it, and that deletions free a full disk."""
 
+import base64
 import ctypes
 import os
 import shutil
 import subprocess
 import time
 
-from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, make_primary, wait_until_in_sync
+from tests.redis.resp import Error
+from tests.redis.servers import RedisNode, ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import NEW_MOUNTS, PROGRAMS, Node, cluster, enter_namespace, wait_for, wait_until_converged
 
 MIB = 1 << 20
 DISK_BYTES = 48 * MIB
 RESERVE_BYTES = 16 * MIB
+KV = "lamppost.kv.v1.KvService/"
 LIBC = ctypes.CDLL(None)
 
 
@@ -22,7 +24,9 @@ def enter_mount_namespace():
     assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
 
 
-class SmallDiskNode(RedisNode):
+class SmallDisk:
+    """For a Node."""
+
     def __init__(self, *arguments):
         super().__init__(*arguments, "--disk-reserve-bytes", RESERVE_BYTES)
         self.data.mkdir()
@@ -42,12 +46,31 @@ class SmallDiskNode(RedisNode):
         wait_for("the disk to be full", self.is_full)
 
 
+class SmallDiskNode(SmallDisk, RedisNode):
+    pass
+
+
+class SmallDiskClusterNode(SmallDisk, Node):
+    pass
+
+
+def put(node, key, data=b"1"):
+    """Returns the error's code, or None."""
+    return node.post(KV + "Put", key=key, value={"data": base64.b64encode(data).decode()}).get("code")
+
+
+def find(node, key):
+    """Returns whether the key exists, or the error's code."""
+    answer = node.post(KV + "Get", key=key)
+    return answer.get("code", answer.get("found", False))
+
+
 class HealthTest(ServerTest):
     def await_state(self, node, state):
-        """Waits until all health checks agree with the state."""
+        """Waits until the health check agrees with the state."""
         def agree():
-            checks = {Node.is_ready(node), node.call("PING") == "PONG", b"loading:0" in node.call("INFO")}
-            return checks == {state == "serving"} and node.json("status")["state"] == f"NODE_STATE_{state.upper()}"
+            return (node.is_ready() == (state == "serving") and
+                    node.json("status")["state"] == f"NODE_STATE_{state.upper()}")
 
         wait_for(f"{node.id} to be {state}", agree)
 
@@ -61,12 +84,12 @@ class HealthTest(ServerTest):
 
 
 class RestartTest(HealthTest):
-    def test_a_restarted_node_is_loading_until_it_has_the_missed_writes(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        b.call("SET", "session", "alice")
+    def test_a_restarted_node_is_unhealthy_until_it_has_the_missed_writes(self):
+        a, b = self.enterContext(cluster("AB"))
+        put(b, "session")
         wait_until_converged([a, b])
         a.kill()
-        b.call("DEL", "session")
+        b.cli("del", "session")
         b.stop()
         at = b.options.index("--peers") + 1
         peers, b.options[at] = b.options[at], "127.0.0.1:1"  # B answers A, but cannot send its writes.
@@ -74,10 +97,6 @@ class RestartTest(HealthTest):
 
         a.start()
         self.await_state(a, "catching_up")
-        for reply in self.connect(a).pipeline("PING", "GET session", "SET session bob", "SCAN 0"):
-            self.assert_error(reply, "LOADING ")
-        watcher = self.connect(a)
-        self.assertEqual(watcher.call("WATCH", "session"), "OK")
         self.assert_no_backup(a, "catching up")
 
         b.stop()
@@ -85,35 +104,86 @@ class RestartTest(HealthTest):
         b.start()
         wait_until_converged([a, b])
         self.await_state(a, "serving")
-        self.assertEqual(watcher.transaction("SET session bob"), NULL_ARRAY)
-        self.assertIsNone(a.call("GET", "session"))
+        self.assertIs(find(a, "session"), False)
 
     def test_a_node_that_has_never_reached_its_peers_saves_no_backup(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        a.call("SET", "stock", 1000)
+        a, b = self.enterContext(cluster("AB"))
+        put(a, "stock")
         wait_until_converged([a, b])
         a.cut_power()
         b.cli("snapshot", "save", self.folder() / "of-the-survivor")
         b.kill()
         shutil.rmtree(a.data)
         a.start().wait_until_ready()
-        a.call("SET", "session", "alice")
+        put(a, "session")
         self.assert_no_backup(a, "never received the data of all peers")
         b.start()
         wait_until_converged([a, b])
         a.cli("snapshot", "save", self.folder() / "complete")
 
     def test_two_empty_nodes_save_no_backup_while_the_third_is_away(self):
-        a, b, c = nodes = self.enterContext(cluster("ABC", *INDEPENDENT, kind=RedisNode))
-        c.call("SET", "stock", 1000)
+        a, b, c = nodes = self.enterContext(cluster("ABC"))
+        put(c, "stock")
         for node in nodes:
             node.cut_power()
         for node in a, b:
             shutil.rmtree(node.data)
             node.start()
-        wait_for("B to accept a write", lambda: b.call("SET", "session", "alice") == "OK")
-        wait_for("A to have the write", lambda: a.call("GET", "session") == b"alice")
+        wait_for("B to accept a write", lambda: put(b, "session") is None)
+        wait_for("A to have the write", lambda: find(a, "session") is True)
         self.assert_no_backup(a, "never received the data of all peers")
+
+
+class FullClusterTest(HealthTest):
+    @classmethod
+    def setUpClass(cls):
+        enter_mount_namespace()
+
+    def setUp(self):
+        self.nodes = self.enterContext(cluster("AB", "--enable-faults", kind=SmallDiskClusterNode))
+
+    def write(self, node, prefix, mebibytes):
+        for i in range(mebibytes * 8):
+            self.assertIsNone(put(node, f"{prefix}{i}", os.urandom(MIB // 8)))
+
+    def test_a_full_node_is_unhealthy_while_a_healthy_peer_is_reachable(self):
+        a, b = self.nodes
+        a.add_ballast(RESERVE_BYTES - MIB)
+        self.await_state(a, "disk_full")
+        self.assertEqual([put(a, "k"), put(b, "k")], ["resource_exhausted", None])
+        wait_for("A to store the write of B in its reserve", lambda: find(a, "k") is True)
+        b.add_ballast(RESERVE_BYTES - MIB)
+        self.await_state(a, "serving")
+        self.await_state(b, "serving")
+
+    def test_a_node_without_room_for_the_writes_of_its_peer_serves_no_deleted_key(self):
+        a, b = self.nodes
+        for key in "session", "p:1":
+            put(a, key)
+        wait_until_converged([a, b])
+        a.add_ballast(RESERVE_BYTES // 8)
+        self.write(b, "k", 1)
+        b.cli("del", "session")
+        wait_for("A to reject reads", lambda: find(a, "session") is not True)
+        self.assertEqual(find(a, "session"), "resource_exhausted")
+        self.assertEqual(PROGRAMS.run("--node", f"{a.address},{b.address}", "-o", "raw", "get", "session",
+                                      exit_codes=(1,)), "")
+        a.cli("del", "--prefix", "p:", "--yes")
+        a.ballast.unlink()
+        a.wait_until_ready()
+        self.assertIs(find(a, "session"), False)
+
+    def test_new_nodes_that_fill_up_during_a_cut_still_accept_deletions(self):
+        a, _ = self.nodes
+        a.cli("fault", "cut", "A", "B")
+        for node in self.nodes:
+            self.write(node, node.id, 10)
+            node.add_ballast(RESERVE_BYTES + 4 * MIB)
+        a.cli("fault", "clear")
+        for node in self.nodes:
+            wait_for("a refused catch-up", lambda node=node: "cannot store" in node.log())
+        for node in self.nodes:
+            self.assertTrue(node.post(KV + "Delete", key=f"{node.id}0")["found"])
 
 
 class FullDiskTest(HealthTest):
@@ -122,13 +192,17 @@ class FullDiskTest(HealthTest):
         enter_mount_namespace()
 
     def start(self, node_ids):
-        return self.enterContext(cluster(node_ids, *INDEPENDENT, kind=SmallDiskNode))
+        """The first node is the primary."""
+        nodes = self.enterContext(cluster(node_ids, kind=SmallDiskNode))
+        make_primary(nodes[0], nodes)
+        return nodes
 
     def write(self, node, prefix, mebibytes, *options):
         """Writes values that cannot be compressed. Returns the first error."""
-        client = self.connect(node)
         for i in range(mebibytes * 8):
-            if isinstance(reply := client.call("SET", f"{prefix}{i}", os.urandom(MIB // 8), *options), Error):
+            words = "SET", f"{prefix}{i}", os.urandom(MIB // 8), *options
+            # A primary that hands over closes its connections.
+            if isinstance(reply := wait_for("a reply", lambda: node.call(*words)), Error):
                 return reply
         return None
 
@@ -136,8 +210,7 @@ class FullDiskTest(HealthTest):
         wait_for(f"{node.id} to accept writes", lambda: node.call("SET", "new", 1) == "OK")
 
     def test_a_full_primary_hands_over_and_passes_its_connections_on(self):
-        a, b = nodes = self.enterContext(cluster("AB", kind=SmallDiskNode))
-        make_primary(a, nodes)
+        a, b = self.start("AB")
         a.call("SET", "session", "alice")
         a.add_ballast(RESERVE_BYTES // 8)
         wait_for("B to be the primary", lambda: a.roles().primary == "B")
@@ -148,17 +221,6 @@ class FullDiskTest(HealthTest):
         self.assertIs(wait_until_in_sync(a, b), b)
         self.assertIsNone(a.own_value("session"))
 
-    def test_a_full_node_is_unhealthy_while_a_healthy_peer_is_reachable(self):
-        a, b = self.start("AB")
-        a.add_ballast(RESERVE_BYTES - MIB)
-        self.await_state(a, "disk_full")
-        self.assert_error(a.call("SET", "k", 1), "MISCONF ")
-        b.call("SET", "k", 2)
-        wait_for("A to store the write of B in its reserve", lambda: a.call("GET", "k") == b"2")
-        b.add_ballast(RESERVE_BYTES - MIB)
-        self.await_state(a, "serving")
-        self.await_state(b, "serving")
-
     def test_a_full_node_accepts_every_form_of_deletion(self):
         a, b = self.start("AB")
         client = self.connect(a)
@@ -166,14 +228,14 @@ class FullDiskTest(HealthTest):
         client.pipeline("XADD p:2 1 f v", "XADD p:2 2 f v", "XGROUP CREATE p:2 g 0",
                         "XREADGROUP GROUP g c STREAMS p:2 >")
         wait_until_converged([a, b])
-        for node in a, b:
+        for node in b, a:  # A full primary would hand over to a replica with room.
             node.add_ballast(RESERVE_BYTES // 8)
         self.assertEqual(client.pipeline("DEL k0", "UNLINK k1", "GETDEL k2", "EXPIRE k3 0", "HDEL h a", "SREM s a"),
                          [1, 1, b"v", 1, 1, 1])
         self.assert_error(client.call("XCLAIM", "p:2", "g", "d", 0, 1), "MISCONF ")
         self.assertEqual(client.pipeline("XACK p:2 g 1", "XGROUP DELCONSUMER p:2 g c", "XGROUP DESTROY p:2 g"),
                          [1, 1, 1])
-        wait_for("B to store these removals", lambda: b.call("XINFO", "GROUPS", "p:2") == [])
+        wait_until_converged([a, b])
         self.assertEqual(client.pipeline("MULTI", "DEL k4", "HDEL h b", "EXEC")[-1], [1, 1])
         self.assert_error(client.pipeline("MULTI", "DEL k5", "SET new v", "EXEC")[-1], "MISCONF ")
         a.cli("del", "k6")
@@ -184,22 +246,6 @@ class FullDiskTest(HealthTest):
         wait_for("the tombstones to be collected", lambda: int(a.json("status")["tombstones"]) == 0)
         b.kill()
         a.cli("member", "remove", "B", "--yes", "--force")
-
-    def test_a_node_without_room_for_the_writes_of_its_peer_serves_no_deleted_key(self):
-        a, b = self.start("AB")
-        a.call("MSET", "session", "alice", "p:1", "v")
-        wait_until_converged([a, b])
-        a.add_ballast(RESERVE_BYTES // 8)
-        self.write(b, "k", 1)
-        b.call("DEL", "session")
-        wait_for("A to reject reads", lambda: a.call("GET", "session") != b"alice")
-        self.assert_error(a.call("GET", "session"), "MISCONF ")
-        self.assertEqual(PROGRAMS.run("--node", f"{a.address},{b.address}", "-o", "raw", "get", "session",
-                                      exit_codes=(1,)), "")
-        a.cli("del", "--prefix", "p:", "--yes")
-        a.ballast.unlink()
-        a.wait_until_ready()
-        self.assertIsNone(a.call("GET", "session"))
 
     def test_deletions_free_disks_that_the_data_has_filled(self):
         a, b = self.start("AB")
@@ -214,17 +260,14 @@ class FullDiskTest(HealthTest):
         a, b = self.start("AB")
         remount = 32
         assert LIBC.mount(b"test", bytes(b.data), b"tmpfs", remount, b"size=%d" % (8 * DISK_BYTES)) == 0
+        make_primary(b, [a, b])
         a.call("SET", "kept", 1)
-        wait_until_converged([a, b])
         return a, b
-
-    def await_behind(self, node):
-        wait_for(f"{node.id} to be behind", lambda: isinstance(node.call("GET", "kept"), Error))
 
     def test_deletions_at_the_peer_free_a_node_that_is_too_full_to_catch_up(self):
         a, b = self.start_with_a_large_peer()
         self.assertIsNone(self.write(b, "old:", 30))
-        self.await_behind(a)
+        wait_until_in_sync(b)
         self.assertIsNone(self.write(b, "new:", 4))
         b.cli("del", "--prefix", "old:", "--yes")
         wait_until_converged([a, b])
@@ -241,23 +284,11 @@ class FullDiskTest(HealthTest):
         wait_until_converged([a, b])
         self.await_room(a)
 
-    def test_new_nodes_that_fill_up_during_a_cut_still_accept_deletions(self):
-        a, b = nodes = self.enterContext(cluster("AB", "--enable-faults", *INDEPENDENT, kind=SmallDiskNode))
-        a.cli("fault", "cut", "A", "B")
-        for node in nodes:
-            self.write(node, node.id, 10)
-            node.add_ballast(RESERVE_BYTES + 4 * MIB)
-        a.cli("fault", "clear")
-        for node in nodes:
-            wait_for("a refused catch-up", lambda node=node: "cannot store" in node.log())
-        for node in nodes:
-            self.assertEqual(node.call("DEL", f"{node.id}0"), 1)
-
     def test_expiry_frees_a_full_disk_although_a_member_is_absent(self):
         a, b = self.start("AB")
         b.call("MSET", "session", "alice", "kept", 1)
         wait_until_converged([a, b])
-        b.kill()
+        b.stop()
         a.call("DEL", "session")
         self.write(a, "k", DISK_BYTES // MIB, "PX", 100)  # Fills the disk, unless the machine is very slow.
         wait_for("A to give B up", lambda: a.metric('lamppost_kv_peer_given_up{peer="B"}') == 1)
@@ -272,7 +303,7 @@ class FullDiskTest(HealthTest):
 
     def test_flushall_frees_expired_values_without_the_peer_and_without_room_for_a_copy(self):
         a, b = self.start("AB")
-        b.kill()
+        b.stop()
         a.stop()
         a.options[a.options.index("--disk-reserve-bytes") + 1] = 4 * MIB
         a.start().wait_until_ready()

@@ -8,7 +8,7 @@ import time
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import encode
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, same_roles, two_nodes, wait_until_in_sync
+from tests.redis.servers import RedisNode, ServerTest, cut_apart, heal, same_roles, two_nodes, wait_until_in_sync
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for, wait_until_converged
 
 MIB = 1 << 20
@@ -32,23 +32,24 @@ def set_memory(node, size):
 
 class ShortTest(ServerTest):
     def test_a_broken_link_discards_the_frames(self):
-        with two_hosts(*INDEPENDENT) as (a, b, cable):
+        with two_hosts() as (a, b, cable):
             self.assertEqual(a.call("SET", "key:0", 1), "OK")
             wait_until_converged([a, b])
             cable.limit(8e6)
-            self.assertEqual(a.call(*mset(24_000, "v" * 1000)), "OK")
+            self.connect(a).send(encode(*mset(24_000, "v" * 1000)))
             wait_for("a part of the event", lambda: cable.from_a.carried_bytes > 3 * MIB)
             cable.cut()
             cable.reset()
+            for node in a, b:
+                wait_until_in_sync(node)
             self.assertEqual(b.call("DBSIZE"), 1)
             cable.limit(FAST)
             cable.heal()
-            wait_for("the event", lambda: b.call("DBSIZE") > 1)
-            self.assertEqual(b.call("DBSIZE"), 24_000)
+            self.assertEqual(wait_for("the event", lambda: b.call("DBSIZE") - 1), 24_000 - 1)
             wait_until_converged([a, b])
 
     def test_the_smallest_member_limits_commands_until_it_is_removed(self):
-        with two_hosts(*INDEPENDENT, "--memory-bytes-max", "1GiB") as (a, b, _):
+        with two_hosts("--memory-bytes-max", "1GiB") as (a, b, _):
             b.stop()
             set_memory(b, "128MiB")
             start(b)
@@ -156,17 +157,16 @@ class LongTest(ServerTest):
         self.assertLess(node.peak_memory_bytes(), 512 * MIB)
 
     def test_the_largest_keys_and_values_pass_all_tools(self):
-        a, b = nodes = self.start_pair(*INDEPENDENT, "--memory-bytes-max", "2GiB")
+        a, b = self.start_pair("--memory-bytes-max", "2GiB")
         key, binary_key, value, folder = "k" * 16384, b"\xff" * 16384, os.urandom(32 * MIB), self.folder()
         text, member = "t" * 32 * MIB, b"m" * 5 * MIB
-        a.cli("fault", "cut", "A", "B")
+        cut_apart(a, b)
         self.assertNotIn("code", b.post("lamppost.kv.v1.KvService/Put", key=key,
                                         value={"data": base64.b64encode(value).decode()}))
         a.cli("put", key, "-", stdin=text)
         self.assertEqual(self.connect(a).pipeline("SELECT 15", ("SET", binary_key, value), ("SADD", "set", member)),
                          ["OK", "OK", 1])
-        a.cli("fault", "clear")
-        wait_until_converged(nodes)
+        heal(a, b)
         self.assertEqual(len(b.json("explain", key)["rivals"]), 1)
         for words in ("get", key), ("scan", "k"), ("watch", "k", "--from-beginning", "--limit", 1), ("conflicts",):
             self.assertTrue(text in b.cli("-o", "json", *words), words[0])

@@ -3,29 +3,27 @@
 import contextlib
 import time
 
-from tests.redis.servers import INDEPENDENT, ServerTest
-from tests.support.nodes import wait_for, wait_until_converged
+from tests.redis.servers import TwoPrimariesTest
+from tests.support.nodes import wait_for
 
 JOBS = [f"job{i}".encode() for i in range(100)]
 
 
-class LedgerTest(ServerTest):
+class LedgerTest(TwoPrimariesTest):
     def setUp(self):
-        self.nodes = self.start_pair(*INDEPENDENT)
-        self.a, self.b = map(self.connect, self.nodes)
+        super().setUp()
         self.cli = self.nodes[0].cli
 
     @contextlib.contextmanager
-    def cut(self, conflicts):
+    def apart(self, conflicts):
         """Cuts the nodes apart. Afterwards, waits until the ledger has this many open entries."""
-        wait_until_converged(self.nodes)
-        self.cli("fault", "cut", "A", "B")
+        self.cut()
         yield
         self.cli("fault", "clear")
         # A large merge may take long on a slow machine, so the deadline applies to each step of it.
         while (found := self.open_conflicts()) < conflicts:
             wait_for(f"more than {found} conflicts", lambda: self.open_conflicts() > found)
-        wait_until_converged(self.nodes)
+        self.heal()
         wait_for(f"{conflicts} conflicts", lambda: self.open_conflicts() == conflicts)
 
     def open_conflicts(self):
@@ -42,7 +40,7 @@ class LedgerTest(ServerTest):
     def test_a_worker_takes_only_the_jobs_that_it_has_read(self):
         script = "local jobs = redis.call('LRANGE', KEYS[1], 0, -1); redis.call('DEL', KEYS[1]); return jobs"
         keys = ["transaction", "script", "renamed", "idle"]
-        with self.cut(conflicts=0):
+        with self.apart(conflicts=0):
             self.b.pipeline(*[("RPUSH", key, *JOBS) for key in keys])
             self.later(self.a).pipeline(*[("RPUSH", key, "own") for key in keys[:3]])
             self.assertEqual(self.a.transaction("LRANGE transaction 0 -1", "DEL transaction"), [[b"own"], 1])
@@ -53,7 +51,7 @@ class LedgerTest(ServerTest):
             self.assertEqual(self.a.call("LRANGE", key, 0, -1), JOBS, key)
 
     def test_shows_erased_jobs_and_puts_back_one_or_all(self):
-        with self.cut(conflicts=len(JOBS)):
+        with self.apart(conflicts=len(JOBS)):
             self.b.call("RPUSH", "jobs", *JOBS)
             self.later(self.a).pipeline("DEL jobs", "RPUSH jobs new")
         self.assertEqual([line.split()[2] for line in self.cli("conflicts").splitlines()[1:]],
@@ -71,7 +69,7 @@ class LedgerTest(ServerTest):
                   ("XADD", "stream", "5-1", binary, binary), ("RPUSH", "list", binary), "EXPIREAT list 9999999999"]
         reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "XRANGE stream - +", "LRANGE list 0 -1",
                  "EXPIRETIME list"]
-        with self.cut(conflicts=5):
+        with self.apart(conflicts=5):
             self.b.pipeline(*writes)
             expected = self.b.pipeline(*reads)
             self.later(self.a).call("DEL", "hash", "set", "zset", "stream", "list")
@@ -83,7 +81,7 @@ class LedgerTest(ServerTest):
     def test_puts_back_a_cart_whose_extension_the_other_side_has_missed(self):
         cart = {f"item{i}".encode(): b"1" for i in range(20)}
         self.a.call("HSET", "cart", *[word for field in cart.items() for word in field])
-        with self.cut(conflicts=len(cart)):
+        with self.apart(conflicts=len(cart)):
             self.b.call("PEXPIRE", "cart", 1)  # As if the old expiry had passed, on any machine.
             self.later(self.a).call("EXPIRE", "cart", 3600)
             self.b.pipeline("HINCRBY cart item0 0", "HSET cart seen 1", "EXPIRE cart 3600")
@@ -98,7 +96,7 @@ class LedgerTest(ServerTest):
 
         reads = ["HGET cart1 tea", "HGET cart2 tea", "GET count", "ZSCORE scores m"]
         add(1)
-        with self.cut(conflicts=4):
+        with self.apart(conflicts=4):
             self.b.pipeline("HDEL cart1 tea", "DEL cart2", "DEL count", "ZREM scores m")
             add(5)
         self.assertEqual(self.a.pipeline(*reads), [None] * 4)
@@ -108,7 +106,7 @@ class LedgerTest(ServerTest):
 
     def test_spares_an_element_that_has_changed_since_unless_it_is_named(self):
         self.a.call("HSET", "cart", "tea", 10)
-        with self.cut(conflicts=2):
+        with self.apart(conflicts=2):
             self.b.pipeline("HINCRBY cart tea 5", "HSET cart milk 1")
             self.later(self.a).call("DEL", "cart")
         self.a.call("HINCRBY", "cart", "tea", 100)
@@ -120,7 +118,7 @@ class LedgerTest(ServerTest):
         self.assertEqual(self.a.call("HGET", "cart", "tea"), b"15")
 
     def test_a_number_in_a_list_selects_only_one_element(self):
-        with self.cut(conflicts=2):
+        with self.apart(conflicts=2):
             for job in "x", "y":
                 self.b.call("RPUSH", "jobs", job)
             self.later(self.a).call("DEL", "jobs")
@@ -130,7 +128,7 @@ class LedgerTest(ServerTest):
         self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [b"x"])
 
     def test_an_element_does_not_replace_a_key_of_another_type(self):
-        with self.cut(conflicts=2):
+        with self.apart(conflicts=2):
             self.a.call("RPUSH", "k", "x", "y")
             self.later(self.b).call("SADD", "k", "m")
         with self.assertRaisesRegex(AssertionError, "now has the type set; rename or delete it first"):
@@ -142,7 +140,7 @@ class LedgerTest(ServerTest):
         self.assertEqual(self.a.call("LRANGE", "k", 0, -1), [b"x", b"y"])
 
     def test_shows_two_entries_of_a_stream_with_one_id(self):
-        with self.cut(conflicts=1):
+        with self.apart(conflicts=1):
             self.a.call("XADD", "k", "5-1", "by", "A")
             self.later(self.b).call("XADD", "k", "5-1", "by", "B")
         self.assertRegex(self.cli("conflicts", "k"),
@@ -151,7 +149,7 @@ class LedgerTest(ServerTest):
     def test_has_room_for_100000_conflicts(self):
         half = 50_000
         jobs = [str(i).encode() for i in range(half)]
-        with self.cut(conflicts=2 * half):
+        with self.apart(conflicts=2 * half):
             self.b.call("RPUSH", "jobs", *jobs)
             for client, value in (self.b, "lost"), (self.a, "won"):
                 for first in range(0, half, 1000):

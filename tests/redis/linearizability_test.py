@@ -22,7 +22,7 @@ import time
 import unittest
 
 from tests.redis.resp import NULL_ARRAY, Connection, Error
-from tests.redis.servers import INDEPENDENT, RedisNode, logs_after_failure, wait_until_in_sync
+from tests.redis.servers import RedisNode, logs_after_failure, wait_until_in_sync
 from tests.support.nodes import cluster, wait_for
 
 CLIENTS_PER_NODE = 3
@@ -325,12 +325,6 @@ class ShortTest(HistoryTest):
             load.wait_for_steps(100)
         self.assertTrue(any(each.words[0] == "TAKE" and each.reply for each in load.history))
         self.assert_verdict(LINEARIZABLE, load.history)
-
-    def test_independent_nodes_are_not_linearizable(self):
-        with cluster("AB", *INDEPENDENT, kind=RedisNode) as nodes, Load(nodes) as load:
-            load.wait_for_steps(300)
-        self.assert_verdict(NOT_LINEARIZABLE, load.history)
-        self.assert_verdict(NOT_LINEARIZABLE, [each for each in load.history if each.words[1].startswith("bank")])
 
     def test_each_side_of_a_cut_is_linearizable(self):
         with cluster("AB", "--enable-faults", kind=RedisNode) as nodes, logs_after_failure(*nodes):

@@ -4,8 +4,8 @@ import json
 import shlex
 import subprocess
 
-from tests.redis.servers import INDEPENDENT, ServerTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_until_converged
+from tests.redis.servers import ServerTest
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, cluster, wait_until_converged
 
 
 class MapCliTest(ServerTest):
@@ -71,7 +71,7 @@ class MapCliTest(ServerTest):
         self.assertEqual(node.call("HLEN", "large2"), 2)
 
     def test_explains_and_resolves_the_conflict_of_a_field(self):
-        a, b = nodes = self.start_pair(*INDEPENDENT)
+        a, b = nodes = self.enterContext(cluster("AB", "--enable-faults", "--clock", "hybrid"))
         a.cli("fault", "cut", "A", "B")
         for node, value in [(a, "early"), (b, "late")]:
             self.expect(node, f"map put m x {value} y {value}")

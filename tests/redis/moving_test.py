@@ -11,8 +11,8 @@ import time
 
 from tests.redis.contents import contents, differing_keys, fill
 from tests.redis.resp import Error
-from tests.redis.servers import INDEPENDENT, Redis, RedisNode, ServerTest, environment_with_clock
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
+from tests.redis.servers import Redis, RedisNode, ServerTest, cut_apart, environment_with_clock, heal
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_for
 
 MIB = 1 << 20
 DATABASES = 0, 1, 15
@@ -258,12 +258,12 @@ class ExportTest(RoundTripTest):
                          [2048, -1, [b"new"], -1, 3])
 
     def test_copies_a_stream_that_has_merged(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        a.cli("fault", "cut", "A", "B")
+        a, b = self.start_pair()
+        cut_apart(a, b)
         self.connect(a).pipeline("XADD s 1-1 a 1", "XADD s 9-1 a 2", "XDEL s 9-1")
         self.connect(b).pipeline("XADD s 2-1 b 1", "XADD s 3-1 b 2", "XADD s 4-1 b 3")
-        a.cli("fault", "clear")
-        wait_for("the merge", lambda: b.call("XLEN", "s") == 4)
+        heal(a, b)
+        self.assertEqual(b.call("XLEN", "s"), 4)
         self.node = b
         self.move("export", self.redis)
         self.assertEqual(self.target.call("XRANGE", "s", "-", "+"), b.call("XRANGE", "s", "-", "+"))

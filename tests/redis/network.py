@@ -160,13 +160,12 @@ class Cable:
 
 @contextlib.contextmanager
 def two_hosts(*options, environment_of_a=None, environment_of_b=None):
-    """Yields the nodes A and B, and their cable. Unless the nodes are independent, A is the primary."""
+    """Yields the nodes A and B, and their cable. A is the primary."""
     with contextlib.ExitStack() as proxies, RedisNode("A", *options, environment=environment_of_a) as a, \
             RedisNode("B", *options, environment=environment_of_b) as b:
         cable = Cable(a, b, proxies)
         with logs_after_failure(a, b):
             start(a, b)
             wait_until_converged([a, b])
-            if "independent" not in options:
-                make_primary(a, [a, b])
+            make_primary(a, [a, b])
             yield a, b, cable

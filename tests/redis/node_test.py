@@ -1,14 +1,13 @@
 """Tests the Redis port of real nodes: its keys, replication, notifications, access control and operation."""
 
-import json
 import re
 import socket
 import ssl
 import time
 
 from tests.redis.resp import NULL_ARRAY, Other, encode
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_converged
+from tests.redis.servers import RedisNode, ServerTest, TwoPrimariesTest, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
 
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2
@@ -155,10 +154,10 @@ class OneNodeTest(ServerTest):
         for reply in client.pipeline("SORT a BY b", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
 
-    def test_an_independent_node_that_is_not_ready_answers_loading(self):
-        member = self.start_node(*INDEPENDENT)
+    def test_a_node_that_is_no_member_answers_loading(self):
+        member = self.start_node()
         member.call("SET", "stock", 1000)
-        new = self.launch(RedisNode("B", *INDEPENDENT, "--peers", member.address))
+        new = self.launch(RedisNode("B", "--peers", member.address))
         wait_for("B to learn that it is no member", lambda: new.json("status")["state"] == "NODE_STATE_NOT_A_MEMBER")
         client = self.connect(new)
         for reply in client.pipeline("GET stock", "DECR stock", "SET stock 0 NX", "SCAN 0", "DBSIZE"):
@@ -166,7 +165,8 @@ class OneNodeTest(ServerTest):
         self.assertIn(b"loading:1\r\n", client.call("INFO"))
 
         member.cli("member", "add", new.address)
-        new.wait_until_ready()
+        wait_until_in_sync(member, new)
+        client = self.connect(new)
         self.assertEqual(client.call("GET", "stock"), b"1000")
         self.assertIn(b"loading:0\r\n", client.call("INFO"))
 
@@ -203,18 +203,7 @@ class OneNodeTest(ServerTest):
         self.assertEqual(node.call("MGET", "kept", "queued", "half"), [b"1", None, None])
 
 
-class TwoIndependentNodesTest(ServerTest):
-    def setUp(self):
-        self.nodes = self.start_pair(*INDEPENDENT)
-        self.a, self.b = map(self.connect, self.nodes)
-
-    def cut(self):
-        self.nodes[0].cli("fault", "cut", "A", "B")
-
-    def heal(self):
-        self.nodes[0].cli("fault", "clear")
-        wait_until_converged(self.nodes)
-
+class TwoNodesTest(TwoPrimariesTest):
     def replicate(self, *commands):
         """Runs the commands at A, and waits until B has their writes."""
         self.assertEqual(self.a.pipeline(*commands, ("WAIT", 1, WAIT_MS))[-1], 1)
@@ -224,14 +213,15 @@ class TwoIndependentNodesTest(ServerTest):
         self.assertEqual(self.b.call("GET", "k"), b"1")
         self.assertEqual(self.a.call("WAIT", 2, 50), 1)
 
-        self.cut()
+        self.nodes[1].stop()
+        self.a = self.connect(self.nodes[0])
         start = time.monotonic()
         self.assertEqual(self.a.pipeline("SET k 2", "WAIT 1 100"), ["OK", 0])
         self.assertGreaterEqual(time.monotonic() - start, 0.09)
         self.a.send(encode("WAIT", 1, 0) + encode("PING"))
         self.assertEqual(self.nodes[0].call("GET", "k"), b"2")
-        self.heal()
-        self.assertEqual([self.a.read(), self.a.read(), self.b.call("GET", "k")], [1, "PONG", b"2"])
+        self.nodes[1].start()
+        self.assertEqual([self.a.read(), self.a.read()], [1, "PONG"])
 
     def test_wait_covers_the_writes_of_other_connections(self):
         self.replicate("SET earlier 1")
@@ -243,7 +233,7 @@ class TwoIndependentNodesTest(ServerTest):
     def test_wait_does_not_count_a_node_that_is_gone(self):
         self.replicate("SET k 1")
         self.nodes[1].kill()
-        wait_for("WAIT to count no node", lambda: self.a.call("WAIT", 1, 50) == 0)
+        wait_for("WAIT to count no node", lambda: self.nodes[0].call("WAIT", 1, 50) == 0)
 
     def test_only_a_set_that_renews_loses_to_an_earlier_deletion(self):
         longer_s = 2 * HOUR_S
@@ -310,16 +300,6 @@ class TwoIndependentNodesTest(ServerTest):
             self.replicate(words)
             for event in events.split():
                 self.assertEqual(self.b.read(), [b"message", b"__keyspace@0__:k", event.encode()], words)
-
-    def test_a_transaction_is_one_event_at_the_peer(self):
-        self.replicate("MSET debit 0 credit 0 copy 0")
-        for i in range(1, 201):
-            self.a.send(b"MULTI\r\nDECR debit\r\nSET copy %d\r\nINCR credit\r\nEXEC\r\n" % i)
-            debit, credit, copy = map(int, self.b.call("MGET", "debit", "credit", "copy"))
-            self.assertEqual((-debit, copy), (credit, credit))
-        wait_for("the last transaction", lambda: self.b.call("GET", "credit") == b"200")
-        versions = {json.dumps(entry["version"]) for entry in self.nodes[1].json("scan")["entries"]}
-        self.assertEqual(len(versions), 1, versions)
 
     def test_a_write_at_the_other_node_aborts_a_watching_transaction(self):
         self.replicate("SET k 1")

@@ -1,4 +1,4 @@
-"""What an operator sees of the primary, the hand-over, a third node, and the heartbeats between real nodes."""
+"""What an operator sees of the primary, the hand-over, the shapes, a third node, and the heartbeats of real nodes."""
 
 import contextlib
 import http.client
@@ -8,10 +8,9 @@ import subprocess
 import time
 
 from tests.redis.network import Proxy, Wire
-from tests.redis.resp import encode, is_refusal
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, logs_after_failure, wait_until_in_sync
-from tests.support.nodes import (NOT_SERVED, PROGRAMS, TIMEOUT_S, UNSAFE, VERDICTS, Node, start, wait_for,
-                                 wait_until_converged, wait_until_equal)
+from tests.redis.resp import encode
+from tests.redis.servers import NodeWithRoles, RedisNode, ServerTest, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, VERDICTS, Node, cluster, start, wait_for, wait_until_converged
 
 API = "lamppost.kv.v1."
 HEARTBEAT = API + "ReplicationService/Heartbeat"
@@ -34,12 +33,12 @@ class StatusTest(ServerTest):
     def test_status_and_metrics_show_the_primary(self):
         primary, replica = primary_first(*self.start_pair())
         summary = rf"primary {primary.id}, epoch \d+, in sync A,B\n"
-        self.assertRegex(replica.cli("status"), rf"redis +{summary}last change +epoch ")
+        self.assertRegex(replica.cli("status"), rf"pair +{summary}last change +epoch ")
         self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status", exit_codes=VERDICTS),
-                         rf"\nRedis at [AB],[AB]: {summary}")
+                         rf"\nPair at [AB],[AB]: {summary}")
         self.assertEqual([node.metric("lamppost_kv_pair_primary") for node in (primary, replica)], [1, 0])
         epoch = primary.metric("lamppost_kv_pair_epoch")
-        self.assertEqual(epoch, int(primary.json("status")["redis"]["epoch"]))
+        self.assertEqual(epoch, int(primary.json("status")["pair"]["epoch"]))
         self.assertEqual(primary.metric(f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'), 1)
         self.assertFalse(any(value for name, value in primary.metrics().items() if "Heartbeat" in name))
 
@@ -58,51 +57,17 @@ class StatusTest(ServerTest):
         self.assertFalse(Node.is_ready(replica))
         self.assertEqual(replica.metric('lamppost_kv_state{state="joining"}'), 1)
         self.assertIn("no primary", replica.cli("status"))
-        wait_for("the warning", lambda: "Redis clients wait " in replica.log())
+        wait_for("the warning", lambda: "clients wait " in replica.log())
         self.assertIn("NOT_PRIMARY", failure_of(replica, "hand-over", replica.id))
         start(primary)
         replica.wait_until_ready()
-
-    def start_mixed_pair(self, b):
-        """Starts A in the mode primary, and B."""
-        nodes = [self.enterContext(node) for node in (RedisNode("A", "--failover-wait", "2s"), b)]
-        for node in nodes:
-            node.options += ["--peers", ",".join(peer.address for peer in nodes)]
-        start(*nodes)
-        wait_until_converged(nodes)
-        return nodes
-
-    def test_members_with_different_modes_say_so(self):
-        a, b = self.start_mixed_pair(RedisNode("B", *INDEPENDENT))
-        for node, other, mode, summary in ((a, "B", "REDIS_MODE_PRIMARY", "primary A"),
-                                           (b, "A", "REDIS_MODE_INDEPENDENT", "independent")):
-            redis = node.json("status")["redis"]
-            self.assertEqual((redis["mode"], redis["other_mode_members"]), (mode, [other]))
-            self.assertIn(f"{summary}; the mode differs at {other}", node.cli("status"))
-            self.assertIn("different Redis modes", node.cli("health", exit_codes=[UNSAFE]))
-            wait_for("the warning", lambda node=node: "--redis-mode" in node.log())
-        self.assertEqual(b.log().count("--redis-mode"), 1)
-        self.assertIn(b"lamppost_mode:primary", a.call("INFO", "replication"))
-        self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(a, "hand-over", "B"))
-        self.assertIn("REDIS_MODE_MISMATCH", failure_of(b, "hand-over", "A"))
-
-    def test_a_node_serves_alone_beside_a_member_without_a_redis_port(self):
-        a, b = self.start_mixed_pair(Node("B"))
-        self.assertEqual(a.json("status")["redis"]["other_mode_members"], ["B"])
-        self.assertEqual([a.call("SET", "x", 1), a.roles().in_sync], ["OK", {"A"}])
-        self.assertNotIn("redis", b.json("status"))
-        self.assertNotIn("redis", b.log().lower())
-        b.stop()
-        a.stop()
-        start(a)
-        self.assertEqual(a.call("INCR", "x"), 2)
 
     def test_a_removed_node_answers_with_an_error(self):
         primary, replica = primary_first(*self.start_pair())
         primary.call("SET", "x", 1)
         primary.cli("member", "remove", replica.id, "--force", "--yes")
         wait_for("the removal", lambda: replica.json("status")["state"] == "NODE_STATE_REMOVED")
-        wait_for("the end of its route", lambda: not replica.json("status")["redis"]["primary"])
+        wait_for("the end of its route", lambda: not replica.json("status")["pair"]["primary"])
         self.assert_error(replica.call("GET", "x"), "LOADING .*member")
 
     def test_a_node_with_users_passes_no_client_to_a_node_without(self):
@@ -174,7 +139,7 @@ class HandOverTest(ServerTest):
         self.assertRegex(second.cli("hand-over", second.id), f"^OK primary {second.id}, epoch .* in sync .*{first.id}")
         self.assertIs(wait_until_in_sync(first, second), second)
         self.assertEqual(first.call("GET", "x"), b"1")
-        self.assertEqual(second.json("hand-over", second.id)["redis"]["primary"], second.id)
+        self.assertEqual(second.json("hand-over", second.id)["pair"]["primary"], second.id)
         self.assertIn("MEMBER_UNKNOWN", failure_of(second, "hand-over", "D"))
         first.stop()
         self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(second, "hand-over", first.id))
@@ -185,35 +150,90 @@ class HandOverTest(ServerTest):
         self.assertEqual(replica.roles().primary, replica.id)
 
 
+class ShapeTest(ServerTest):
+    def assert_keeps_its_shape(self, node, shape):
+        self.assertNotEqual(node.start().process.wait(TIMEOUT_S), 0)
+        node.process = None
+        self.assertRegex(node.log().splitlines()[-1], f"belongs to a {shape}.*lamppost dump.*lamppost load")
+
+    def test_a_pair_without_a_redis_port_never_speaks_of_redis(self):
+        nodes = self.enterContext(cluster("AB", "--pair", kind=NodeWithRoles))
+        primary, replica = primary_first(*nodes)
+        replica.cli("hand-over", replica.id)
+        self.assertIs(wait_until_in_sync(*nodes), replica)
+        texts = [primary.cli("health", "--wait", f"{TIMEOUT_S}s"), primary.cli("status", "--all")]
+        primary.stop()
+        replica.stop()
+        primary.start()
+        wait_for("the warning", lambda: "clients wait " in primary.log())
+        texts += [primary.cli("status"), primary.cli("-o", "json", "status"), primary.log(), *primary.metrics()]
+        self.assertEqual([text for text in texts if "redis" in text.lower()], [])
+
+    def test_a_single_node_becomes_a_pair_for_good_and_so_do_its_backups(self):
+        node = self.enterContext(Node("A"))
+        start(node)
+        node.cli("put", "x", 1)
+        node.stop()
+        node.options.append("--pair")
+        start(node)
+        backup = self.folder() / "backup"
+        node.cli("snapshot", "save", backup)
+        node.stop()
+        node.options.remove("--pair")
+        self.assert_keeps_its_shape(node, "pair")
+        restored = self.enterContext(Node("A"))
+        PROGRAMS.run("snapshot", "restore", backup, "--data-dir", restored.data, "--id", "A")
+        self.assert_keeps_its_shape(restored, "pair")
+        restored.options.append("--pair")
+        start(restored)
+        restored.cli("get", "x")
+
+    def test_the_data_of_a_cluster_reaches_a_pair_only_by_dump_and_load(self):
+        a, _ = self.enterContext(cluster("AB"))
+        a.cli("put", "x", 1, "--replicas", 2)
+        folder = self.folder()
+        a.cli("dump", folder / "dump")
+        a.cli("snapshot", "save", folder / "backup")
+        a.stop()
+        a.options.append("--pair")
+        self.assert_keeps_its_shape(a, "cluster")
+        restored = self.enterContext(Node("A", "--pair"))
+        PROGRAMS.run("snapshot", "restore", folder / "backup", "--data-dir", restored.data, "--id", "A")
+        self.assert_keeps_its_shape(restored, "cluster")
+        pair = self.start_node()
+        pair.cli("load", folder / "dump")
+        self.assertEqual(pair.call("GET", "x"), b"1")
+
+    def test_a_new_node_that_lacks_the_option_takes_no_write(self):
+        a = self.start_node()
+        b = self.launch(Node("B", "--peers", a.address))
+        wait_for("B to be rejected",
+                 lambda: b.post(API + "KvService/Status").get("state") == "NODE_STATE_NOT_A_MEMBER")
+        self.assertIn("the peer belongs to a pair, but this node to a cluster", b.cli("status"))
+        self.assertEqual(b.post(API + "KvService/Put", key="lock", value={"text": "B"})["code"], "unavailable")
+        self.assertRegex(failure_of(a, "member", "add", b.address), "restart it with --pair")
+        b.stop()
+        b.options.append("--pair")
+        b.start()
+        a.cli("member", "add", b.address)
+        wait_for("B to be in sync", lambda: a.roles().in_sync == {"A", "B"})
+
+    def test_a_cluster_has_no_lists_sorted_sets_or_streams(self):
+        (node,) = self.enterContext(cluster("A"))
+        for kind, element in ("list", "a"), ("sorted set", ["a", "1"]), ("stream", ["1-1", "f", "v"]):
+            with self.assertRaisesRegex(AssertionError, f"SHAPE_MISMATCH.*cannot load a {kind}.*--pair"):
+                node.cli("load", "-", stdin=json.dumps({"key": "k", "type": kind, "elements": [element]}))
+        self.assertIn("SHAPE_MISMATCH", failure_of(node, "hand-over", "A"))
+
+
 class ThirdNodeTest(ServerTest):
-    BOTH_CHOICES = "one or two nodes.*--redis-mode independent"
+    REFUSAL = "a pair has only two nodes"
 
     def assert_start_is_refused(self, node):
         node.start()
         self.assertNotEqual(node.process.wait(TIMEOUT_S), 0)
         node.process = None
-        self.assertRegex(node.log().splitlines()[-1], self.BOTH_CHOICES)
-
-    def start_three_in_the_mode_primary(self):
-        """Each node has written its id while the nodes were independent. Only A has been a primary before."""
-        nodes = [self.enterContext(RedisNode(node_id)) for node_id in "ABC"]
-        self.enterContext(logs_after_failure(*nodes))
-        start(nodes[0])
-        nodes[0].stop()
-        for node in nodes:
-            node.options += [*INDEPENDENT, "--peers", ",".join(peer.address for peer in nodes)]
-        start(*nodes)
-        for node in nodes:
-            self.assertEqual(node.call("SET", node.id, 1), "OK")
-        wait_until_converged(nodes)
-        for node in nodes:
-            node.stop()
-            node.options[node.options.index("independent")] = "primary"
-            node.start()
-        for node in nodes:
-            wait_for("the refusal", lambda node=node: is_refusal(node.call("SET", "refused", 1)))
-            self.assert_error(node.call("GET", "A"), "LOADING .*lamppost member remove.*--redis-mode independent")
-        return nodes
+        self.assertRegex(node.log().splitlines()[-1], self.REFUSAL)
 
     def test_a_new_node_with_two_other_peers_does_not_start(self):
         for own_entries in 0, 1:
@@ -233,31 +253,28 @@ class ThirdNodeTest(ServerTest):
         start(replica)
         wait_until_in_sync(primary, replica)
 
-    def test_a_third_member_is_added_only_if_no_node_has_the_mode_primary(self):
-        for with_primary in "A", "B", "C", None:
-            with self.subTest(with_primary), contextlib.ExitStack() as stack:
-                a, b, c = [stack.enter_context(RedisNode(each, *(() if each == with_primary else INDEPENDENT)))
-                           for each in "ABC"]
-                for node, peer in (a, b), (b, a), (c, a):
-                    node.options += ["--peers", peer.address]
-                    node.start()
-                wait_for("A to hear B", lambda: any(peer.get("versionVector") for peer in
-                                                    a.post(API + "KvService/Status")["peers"]))
-                wait_for("C to listen", c.pair_status)
-                if with_primary:
-                    self.assertRegex(failure_of(a, "member", "add", c.address),
-                                     f"cannot add C: {with_primary} has .*{self.BOTH_CHOICES}")
-                    self.assertEqual([each["node_id"] for each in a.json("member", "list")["members"]], ["A", "B"])
-                else:
-                    a.cli("member", "add", c.address)
-                    wait_until_converged([a, b, c])
+    def test_a_third_node_joins_only_in_the_place_of_a_member(self):
+        a, b = self.start_pair()
+        a.call("SET", "x", 1)
+        c = self.launch(RedisNode("C", "--peers", a.address))
+        wait_for("C to be rejected", lambda: c.json("status")["state"] == "NODE_STATE_NOT_A_MEMBER")
+        self.assertRegex(failure_of(a, "member", "add", c.address), self.REFUSAL)
+        self.assertEqual([each["node_id"] for each in a.json("member", "list")["members"]], ["A", "B"])
+        b.stop()
+        a.cli("member", "remove", "B", "--yes", "--force")
+        a.cli("member", "add", c.address)
+        wait_until_in_sync(a, c)
+        a.stop()
+        self.assertEqual(c.call("GET", "x"), b"1")
+        start(a)  # Its --peers still list B.
+        wait_until_in_sync(a, c)
 
     def test_a_peer_that_has_never_answered_leaves_no_room_for_a_member(self):
         a = self.launch(RedisNode("A", "--peers", "127.0.0.1:1"))
         c = self.launch(RedisNode("C", "--peers", a.address))
         wait_for("both to listen", lambda: a.pair_status() and c.pair_status())
         for address in c.address, "127.0.0.1:2":
-            self.assertRegex(failure_of(a, "member", "add", address), self.BOTH_CHOICES)
+            self.assertRegex(failure_of(a, "member", "add", address), self.REFUSAL)
 
     def test_a_single_node_gets_its_peer_with_member_add(self):
         a = self.start_node()
@@ -267,31 +284,6 @@ class ThirdNodeTest(ServerTest):
         a.cli("member", "add", b.address)
         wait_until_in_sync(a, b)
         self.assertEqual(b.own_value("x"), "1")
-
-    def test_three_members_serve_again_as_two(self):
-        a, b, c = self.start_three_in_the_mode_primary()
-        self.assertIn("more than the two members", a.cli("health", exit_codes=[NOT_SERVED]))
-        self.assertIn("Keep two with 'lamppost member remove'", a.cli("status"))
-        c.cli("put", "late", 1, "--replicas", 3)
-        c.stop()
-        a.cli("member", "remove", "C", "--yes")
-        wait_until_in_sync(a, b)
-        self.assertEqual(b.call("MGET", "A", "B", "C", "late", "refused"), [b"1"] * 4 + [None])
-        for node in a, b:  # Their --peers still list C.
-            node.stop()
-            start(node)
-            wait_until_in_sync(a, b)
-        a.cli("health", "--wait", "30s")
-
-    def test_three_members_serve_again_as_independent_nodes(self):
-        nodes = self.start_three_in_the_mode_primary()
-        for node in nodes:
-            node.stop()
-            node.options[node.options.index("primary")] = "independent"
-            node.start()
-            wait_for(f"{node.id} to serve", lambda node=node: node.call("INCR", node.id) == 2)
-        wait_until_equal(*nodes)
-        self.assertEqual(nodes[0].call("MGET", "A", "B", "C"), [b"2"] * 3)
 
 
 class HeartbeatTest(ServerTest):
@@ -326,8 +318,8 @@ class HeartbeatTest(ServerTest):
         self.assertEqual(len(counters), 1)
         self.assertLess(int(counters.pop()), 10**6)
         self.assertEqual(node.post(HEARTBEAT, **heartbeat, successor="a b")["code"], "invalid_argument")
-        independent = self.start_node(*INDEPENDENT)
-        self.assertEqual(independent.post(HEARTBEAT, **heartbeat)["code"], "failed_precondition")
+        (of_cluster,) = self.enterContext(cluster("A"))
+        self.assertEqual(of_cluster.post(HEARTBEAT, **heartbeat)["code"], "failed_precondition")
 
     def test_with_tls_only_the_named_node_sends_heartbeats_and_only_admins_hand_over(self):
         tls = self.folder() / "tls"

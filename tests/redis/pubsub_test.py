@@ -4,7 +4,7 @@ import contextlib
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import Other, encode
-from tests.redis.servers import INDEPENDENT, ServerTest, wait_until_in_sync
+from tests.redis.servers import ServerTest, wait_until_in_sync
 from tests.support.nodes import wait_for
 
 
@@ -76,8 +76,3 @@ class PubSubTest(ServerTest):
         for subscriber in subscribers.values():
             with contextlib.suppress(ConnectionError):  # A primary that steps down closes its connections.
                 self.assertEqual(subscriber.read()[2], b"healed")
-
-    def test_an_independent_node_reaches_only_its_own_subscribers(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        subscriber = self.subscribe(b, "SUBSCRIBE", "c")
-        self.assertEqual([a.call("PUBLISH", "c", "a"), b.call("PUBLISH", "c", "b"), subscriber.read()[2]], [0, 1, b"b"])

@@ -5,8 +5,8 @@ import select
 import socket
 
 from tests.redis.resp import encode
-from tests.redis.servers import INDEPENDENT, ServerTest
-from tests.support.nodes import wait_for
+from tests.redis.servers import ServerTest, cut_apart, make_primary, wait_until_in_sync
+from tests.support.nodes import start, wait_for
 
 
 def fill(client, count, form=b"key:%05d"):
@@ -33,25 +33,32 @@ class CursorTest(ServerTest):
                 return found
         self.fail("the scan does not end")
 
-    def test_each_step_may_go_to_another_node(self):
-        nodes = self.start_pair(*INDEPENDENT)
+    def test_each_step_may_go_to_another_primary(self):
+        nodes = self.start_pair()
+        client = self.connect(wait_until_in_sync(*nodes))
+        for database in 3, 0:
+            client.call("SELECT", database)
+            names = fill(client, 200) + fill(client, 100, b"\xff%d")
+            client.pipeline(("SADD", "set", *names), ("HSET", "hash", *[word for name in names for word in [name] * 2]))
+        cut_apart(*nodes)
         a, b = map(self.connect, nodes)
         for database in 3, 0:
             for client in a, b:
                 client.call("SELECT", database)
-            names = fill(a, 200) + fill(a, 100, b"\xff%d")
-            a.pipeline(("SADD", "set", *names), ("HSET", "hash", *[word for name in names for word in (name, name)]))
-            self.assertEqual(a.call("WAIT", 1, 0), 1)
             for calls in [a.call, b.call], [b.call, lambda *words: a.transaction(words, "DEL absent")[0]]:
                 self.assertCountEqual(self.scan(calls, ["SCAN"]), [*names, b"set", b"hash"])
                 self.assertCountEqual(self.scan(calls, ["SSCAN", "set"]), names)
                 self.assertCountEqual(self.scan(calls, ["HSCAN", "hash"]), names * 2)
 
     def test_another_node_continues_at_a_key_that_was_just_deleted(self):
-        a, b = map(self.connect, self.start_pair(*INDEPENDENT))
+        nodes = self.start_pair()
+        make_primary(nodes[0], nodes)
+        a = self.connect(nodes[0])
         keys = fill(a, 30)
         cursor, found = a.call("SCAN", 0)
-        self.assertEqual(a.pipeline(("DEL", *keys[10:15]), "WAIT 1 0"), [5, 1])
+        self.assertEqual(a.call("DEL", *keys[10:15]), 5)
+        make_primary(nodes[1], nodes)
+        b = self.connect(nodes[1])
         self.assertEqual((found, self.scan([b.call], ["SCAN"], cursor)), (keys[:10], keys[15:]))
 
     def test_a_scan_continues_after_a_restart(self):

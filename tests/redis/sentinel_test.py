@@ -3,7 +3,7 @@
 import subprocess
 
 from tests.redis.resp import NULL_ARRAY, Connection, Error, Other, encode
-from tests.redis.servers import INDEPENDENT, NodeWithPassword, RedisNode, ServerTest, make_primary
+from tests.redis.servers import NodeWithPassword, RedisNode, ServerTest, make_primary
 from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.redis.tls_pair import TlsPairTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_for
@@ -98,8 +98,7 @@ class OneNodeTest(ServerTest):
 
     def test_wrong_options_are_explained(self):
         port = "--redis-sentinel-port", 26379
-        for options, error in [((*port, *INDEPENDENT), "requires --redis-port and --redis-mode primary"),
-                               (("--redis-sentinel-name", "a"), "require --redis-sentinel-port"),
+        for options, error in [(("--redis-sentinel-name", "a"), "require --redis-sentinel-port"),
                                ((*port, "--redis-sentinel-name", "a b"), "--redis-sentinel-name: use"),
                                ((*port, "--redis-sentinel-announce", "host"), "--redis-sentinel-announce: ")]:
             with RedisNode("A", *options) as node:

@@ -10,10 +10,8 @@ import signal
 import unittest
 
 from tests.redis.resp import Connection, Error
-from tests.support.nodes import Node, Process, cluster, reserve_port, temporary_folder, wait_for
+from tests.support.nodes import Node, Process, cluster, reserve_port, temporary_folder, wait_for, wait_until_converged
 
-# The options of nodes that run the commands of their own clients.
-INDEPENDENT = ("--redis-mode", "independent")
 LOG_CHARACTERS_MAX = 8000
 
 
@@ -57,7 +55,17 @@ class Redis(RedisPort, Process):
         return [self.program, "--bind", "127.0.0.1", "--port", self.redis_port, "--save", "", *self._options]
 
 
-class RedisNode(RedisPort, Node):
+class NodeWithRoles(Node):
+    def pair_status(self):
+        """Returns {} in a cluster."""
+        return self.post("lamppost.kv.v1.KvService/Status").get("pair", {})
+
+    def roles(self):
+        status = self.pair_status()
+        return Roles(status.get("primary"), int(status.get("epoch", 0)), set(status.get("inSync", [])))
+
+
+class RedisNode(RedisPort, NodeWithRoles):
     def __exit__(self, *error):
         """Fails after a crash or a report of a sanitizer. Stops the node cleanly, because leaks show only then."""
         try:
@@ -70,13 +78,6 @@ class RedisNode(RedisPort, Node):
 
     def command(self):
         return [*super().command(), "--redis-port", self.redis_port]
-
-    def pair_status(self):
-        return self.post("lamppost.kv.v1.KvService/Status").get("redis", {})
-
-    def roles(self):
-        status = self.pair_status()
-        return Roles(status.get("primary"), int(status.get("epoch", 0)), set(status.get("inSync", [])))
 
     def own_value(self, key):
         """Returns the text in this node's own store, or None. A read would ask the primary."""
@@ -99,7 +100,7 @@ def environment_with_clock(offset):
 
 
 def two_nodes(*options):
-    """Returns a context with the nodes A and B of one cluster."""
+    """Returns a context with the nodes A and B of one pair."""
     return cluster("AB", "--enable-faults", *options, kind=RedisNode)
 
 
@@ -146,6 +147,21 @@ def make_primary(node, nodes):
         assert wait_until_in_sync(*nodes) is node
 
 
+def cut_apart(a, b):
+    """Cuts a pair without a witness, and waits until each node is a primary. The replica closes its connections."""
+    wait_until_in_sync(a, b)
+    a.cli("fault", "cut", a.id, b.id)
+    for node in a, b:
+        wait_until_in_sync(node)
+
+
+def heal(a, b):
+    """Ends all faults, and waits until the writes have merged. The primary that yields closes its connections."""
+    a.cli("fault", "clear")
+    wait_until_in_sync(a, b)
+    wait_until_converged([a, b])
+
+
 class ServerTest(unittest.TestCase):
     """Ends its servers and connections after each test."""
 
@@ -171,3 +187,23 @@ class ServerTest(unittest.TestCase):
         """The pattern must match the beginning of the error's text."""
         self.assertIsInstance(reply, Error)
         self.assertRegex(reply.text, "^" + pattern)
+
+
+class TwoPrimariesTest(ServerTest):
+    """Has a pair without a witness. `a` and `b` are connections to its nodes, which `cut` and `heal` renew."""
+
+    def setUp(self):
+        self.nodes = self.start_pair()
+        wait_until_in_sync(*self.nodes)
+        self._reconnect()
+
+    def cut(self):
+        cut_apart(*self.nodes)
+        self._reconnect()
+
+    def heal(self):
+        heal(*self.nodes)
+        self._reconnect()
+
+    def _reconnect(self):
+        self.a, self.b = map(self.connect, self.nodes)

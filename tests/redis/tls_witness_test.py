@@ -34,7 +34,7 @@ class TlsWitnessTest(TlsPairTest):
                                   ("node-A", self.primary, ("put", RECORD, "x", "--if-absent")),
                                   ("server-W", self.primary, ("get", "x"))]:
             self.assertIn("ROLE_MISSING", self.run_as(name, node, *words), (name, words))
-        self.assertIn("REDIS_MODE_MISMATCH",
+        self.assertIn("SHAPE_MISMATCH",
                       self.run_as("user-ops", self.primary, "member", "add", "127.0.0.1:1", "--id", "C"))
 
     def test_the_role_read_suffices_for_the_verdict(self):

@@ -6,7 +6,7 @@ import subprocess
 import unittest
 
 from tests.redis.resp import encode
-from tests.redis.servers import INDEPENDENT, ServerTest
+from tests.redis.servers import ServerTest, wait_until_in_sync
 from tests.support.nodes import wait_for, wait_until_converged
 
 
@@ -110,18 +110,19 @@ class ToolsTest(ServerTest):
 
 class CountTest(ServerTest):
     def test_a_key_that_is_written_again_counts_as_expired(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        b.kill()  # So that the value stays.
+        a, b = self.start_pair()
+        b.stop()  # So that the value stays.
         a.call("SET", "limit", 1, "PX", 1)
         wait_for("the key to expire", lambda: a.call("GET", "limit") is None)
         a.call("INCR", "limit")
         self.assertEqual(info_of(self.connect(a))["expired_keys"], "1")
 
     def test_expired_keys_do_not_count_while_they_wait_for_a_member(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        b.kill()
+        a, b = self.start_pair()
+        b.stop()
         self.connect(a).pipeline("SET lasting 1", *[("SET", number, 1, "PX", 50) for number in range(3000)])
         wait_for("the keys to expire", lambda: a.call("DBSIZE") == 1)
         b.start().wait_until_ready()
+        wait_until_in_sync(a, b)
         wait_until_converged([a, b])
         self.assertEqual([a.call("DBSIZE"), b.call("DBSIZE")], [1, 1])

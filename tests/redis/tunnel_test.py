@@ -8,8 +8,8 @@ import ssl
 import time
 
 from tests.redis.resp import NULL_ARRAY, Connection, encode
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, start, wait_for
+from tests.redis.servers import RedisNode, ServerTest, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, cluster, start, wait_for
 
 END_MARK = bytes(4)
 MIB = 1 << 20
@@ -87,7 +87,7 @@ class TunnelTest(ClusterTest):
         client, other, subscriber = self.connect(replica), self.connect(primary), self.connect(replica)
         self.assertEqual(info(client, "lamppost")["node_id"], primary.id)
         lines = info(client, "replication")
-        self.assertEqual((lines["role"], lines["lamppost_mode"]), ("master", "primary"))
+        self.assertEqual(lines["role"], "master")
         self.assertGreater(int(lines["lamppost_epoch"]), 0)
 
         self.assertEqual(client.call("WATCH", "k"), "OK")
@@ -239,12 +239,6 @@ class PauseTest(ClusterTest):
 
     def test_at_a_replica(self):
         self.assert_discards_commands(self.start_cluster("AB")[1])
-
-    def test_at_an_independent_node(self):
-        nodes = self.create("AB", *INDEPENDENT)
-        start(*nodes)
-        self.assertEqual(info(self.connect(nodes[0]), "replication")["lamppost_mode"], "independent")
-        self.assert_discards_commands(nodes[0])
 
     def test_the_only_member_keeps_its_connections(self):
         node = self.start_node()

@@ -5,7 +5,7 @@ import subprocess
 
 from tests.redis.damage_test import damage_value, names, stop_with_table, value_of
 from tests.redis.health_test import MIB, SmallDiskNode, enter_mount_namespace
-from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
+from tests.redis.servers import RedisNode, ServerTest
 from tests.redis.three_hosts import run_ip, three_hosts
 from tests.support.nodes import (NOT_SERVED, PROGRAMS, SAFE, TIMEOUT_S, UNSAFE, VERDICTS, Node, cluster, reserve_port,
                                  start, wait_for)
@@ -67,12 +67,6 @@ class WithoutWitnessTest(VerdictTest):
         self.await_verdict(b, SAFE, ". serves, . is in sync, .*a cut would make two primaries.*")
         a.cli("fault", "cut", "A", "B")
         self.await_verdict(b, UNSAFE, "A and B do not reach each other; A and B each serve as a primary, .*same lock.*")
-
-    def test_independent_nodes(self):
-        a, b = self.start_pair(*INDEPENDENT)
-        self.await_verdict(a, SAFE, "A and B serve and are in sync")
-        b.kill()
-        self.await_verdict(a, UNSAFE, "B is down or cut off; A serves")
 
     def test_a_node_whose_peer_has_never_started(self):
         peer = f"127.0.0.1:{reserve_port()}"

@@ -9,8 +9,7 @@ import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
 from tests.redis.resp import Error, encode, is_refusal
-from tests.redis.servers import (INDEPENDENT, RedisNode, logs_after_failure, make_primary, same_roles,
-                                 wait_until_in_sync)
+from tests.redis.servers import RedisNode, logs_after_failure, make_primary, same_roles, wait_until_in_sync
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
 from tests.redis.tls_pair import info
 from tests.support.disk import Disk
@@ -290,7 +289,7 @@ class OperatorTest(WitnessTest):
                     metrics[METRIC + "_answers"] == bool(named))
 
         wait_for(f"{node.id} to show {named} and the problem '{problem}'", agree)
-        self.assertEqual(node.json("status")["redis"]["witness"]["url"], self.w.url)
+        self.assertEqual(node.json("status")["pair"]["witness"]["url"], self.w.url)
         self.assertIn(f"unprotected: {problem}" if problem else "; protected", node.cli("status"))
         self.assertEqual(node.metric(METRIC), 1)
 
@@ -435,7 +434,6 @@ class SetUpTest(WitnessTest):
         for options, error in [(witness, "needs exactly two members"),
                                ([*peer, "--witness", peer[1]], "is one of --peers"),
                                ([*peer, "--witness", node.address], "is this node"),
-                               ([*peer, *witness, *INDEPENDENT], "--redis-mode independent"),
                                ([*peer, "--witness", "https://127.0.0.1:2"], "TLS")]:
             with self.subTest(options):
                 result = subprocess.run(list(map(str, node.command() + options)), capture_output=True, text=True,
@@ -507,25 +505,6 @@ class SetUpTest(WitnessTest):
         self.assertIn("one or two nodes", answer["message"])
         self.assert_after_recovery(a)
 
-    def test_three_members_do_not_serve_with_a_witness(self):
-        a, b, w = self.start_hosts(has_witness=False)
-        for node in a, b:
-            node.options += INDEPENDENT
-            restart(node)
-        c = self.launch(DataNode(w.place, "C", *INDEPENDENT, "--peers", f"{a.url},{b.url}"))
-        wait_for("C to listen", c.roles)
-        a.cli("member", "add", c.url)
-        wait_until_converged([a, b, c])
-        for node in c, b, a:
-            node.stop()
-        for node in a, b:
-            del node.options[-len(INDEPENDENT):]
-            node.witness_url = w.url
-            node.start()
-        self.wait_until_refused(a, "lamppost member remove")
-        a.cli("member", "remove", "--yes", "--force", "C")
-        self.assert_after_recovery()
-
     def test_the_removal_of_the_peer_does_not_let_a_stale_node_serve(self):
         _, b, _ = self.start_hosts("--failover-wait", "1s")
         self.let_a_serve_alone_and_die(DataNode.kill)
@@ -535,12 +514,3 @@ class SetUpTest(WitnessTest):
         self.assert_stays_refused(b, "has let A serve alone")
         restart(b)
         self.assert_stays_refused(b, "has let A serve alone")
-
-    def test_a_peer_without_the_mode_does_not_let_a_node_serve_without_a_claim(self):
-        a, b, w = self.start_hosts()
-        w.kill()
-        b.witness_url = None
-        b.options += INDEPENDENT
-        restart(b)
-        self.wait_for_problem(a, "B has no Redis port or another --redis-mode")
-        self.assert_stays_refused(a, "does not answer")

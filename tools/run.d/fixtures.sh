@@ -3,7 +3,7 @@
 #
 # usage: ./run fixtures
 # Builds the package (or uses $PACKAGE, a Debian package or a tar archive), and runs its programs on the ports 7901 to
-# 7907. Writes data directories, a snapshot, Sync messages and their expected contents into
+# 7908. Writes data directories, a snapshot, Sync messages and their expected contents into
 # tests/compatibility/VERSION. The protos of this checkout become the baseline of buf breaking,
 # tests/compatibility/protos.binpb. Commit both before you tag the release.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"

@@ -77,10 +77,11 @@ stop() {
   wait "$1"
 }
 
-# It has no Redis port, because it would accept writes there and lose them.
+# It has no Redis port, because it would accept writes there and lose them. It is a cluster of one node, whose store may
+# still become that of a pair.
 start_placeholder() {
   (
-    unset "${!LAMPPOST_KV_REDIS_@}"
+    unset LAMPPOST_KV_PAIR LAMPPOST_KV_WITNESS "${!LAMPPOST_KV_FAILOVER_@}" "${!LAMPPOST_KV_REDIS_@}"
     exec lamppost-kv --port "$empty_port" --data-dir "$volume/placeholder" --log-level error
   ) &
   placeholder=$!
@@ -116,7 +117,7 @@ copy_from() {
   source=$(host_of "$1"):$LAMPPOST_KV_PORT
   echo "copying the data of $1"
   # An incomplete copy must never become a primary by waiting.
-  lamppost-kv --data-dir "$copy" --peers "$source" --failover-wait forever &
+  lamppost-kv --data-dir "$copy" --peers "$source" ${LAMPPOST_KV_PAIR:+--failover-wait forever} &
   node=$!
   until has_all_data; do
     if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" "$source_states"; then

@@ -19,6 +19,27 @@ its own name to that of the release, because the application's objects may be na
 {{- $name }}
 {{- end }}
 
+{{/* Prints the shape, unless it does not fit the number of nodes, or the installed nodes have another one. */}}
+{{- define "lamppost.shape" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "lamppost.fullname" .) }}
+{{- range dig "spec" "volumeClaimTemplates" list $installed }}
+{{- $shape := dig "metadata" "labels" "lamppost/shape" $.Values.shape . }}
+{{- if ne $shape $.Values.shape }}
+{{- $way := "install another release, and move the data with 'lamppost dump' and 'lamppost load'" }}
+{{- fail (printf "cannot change the shape: the data belongs to a %s; %s" $shape $way) }}
+{{- end }}
+{{- end }}
+{{- if and (gt (int .Values.replicas) 2) (eq .Values.shape "pair") }}
+{{- fail "a pair has only two nodes: set replicas=2, or install a release with shape=cluster" }}
+{{- end }}
+{{- .Values.shape }}
+{{- end }}
+
+{{/* Prints the nodes' Redis port, or nothing. */}}
+{{- define "lamppost.redisPort" -}}
+{{- if and .Values.redis.enabled (eq .Values.shape "pair") }}6379{{ end }}
+{{- end }}
+
 {{/* Prints the URL of the nodes' witness, or nothing. */}}
 {{- define "lamppost.witnessUrl" -}}
 {{- $url := .Values.witness.url }}
@@ -32,8 +53,8 @@ its own name to that of the release, because the application's objects may be na
 {{- if and $url (not (hasPrefix $scheme $url)) }}
 {{- fail (printf "cannot use witness.url: a witness has TLS if the nodes have it, so begin the URL with %s" $scheme) }}
 {{- end }}
-{{- if and $url (or (not (has (int .Values.replicas) (list 0 2))) (ne .Values.redis.mode "primary")) }}
-{{- fail "cannot use a witness: it needs two nodes that act as one Redis; set replicas=2 and redis.mode=primary" }}
+{{- if and $url (or (not (has (int .Values.replicas) (list 0 2))) (ne .Values.shape "pair")) }}
+{{- fail "cannot use a witness: it needs a pair of two nodes; set replicas=2 and shape=pair" }}
 {{- end }}
 {{- $url }}
 {{- end }}
@@ -170,12 +191,16 @@ lifecycle:
           done
 {{- end }}
 
-{{/* Takes the list (ROOT SIZE). */}}
+{{/*
+Takes the list (ROOT SIZE SHAPE). Kubernetes rejects each change of a claim's template, so the label also stops a change
+of the shape if the chart is rendered without access to the API server.
+*/}}
 {{- define "lamppost.volumeClaim" -}}
 - apiVersion: v1
   kind: PersistentVolumeClaim
   metadata:
     name: data
+    labels: {lamppost/shape: {{ index . 2 }}}
   spec:
     accessModes: [ReadWriteOnce]
     {{- with (index . 0).Values.storage.className }}
@@ -232,9 +257,6 @@ lifecycle:
 
 {{/* The variables of both containers of a node, for lamppost-kv and for lamppost. */}}
 {{- define "lamppost.nodeEnv" -}}
-{{- if and (gt (int .Values.replicas) 2) (eq .Values.redis.mode "primary") }}
-{{- fail "the Redis fail-over serves one or two nodes: set replicas=2, or first switch to redis.mode=independent" }}
-{{- end -}}
 - name: LAMPPOST_KV_ID
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 {{- $name := include "lamppost.fullname" . }}
@@ -242,14 +264,19 @@ lifecycle:
 - {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" $name .Release.Namespace | trunc 64 | quote }}}
 - {name: LAMPPOST_KV_PORT, value: "8000"}
 - {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
-# The init container needs these, too: a member without them would count as absent, and so could not get in sync.
-- {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
-- {name: LAMPPOST_KV_REDIS_MODE, value: {{ quote .Values.redis.mode }}}
-- {name: LAMPPOST_KV_FAILOVER_TIMEOUT, value: {{ quote .Values.redis.timeout }}}
-{{- with include "lamppost.witnessUrl" . }}
-- {name: LAMPPOST_KV_WITNESS, value: {{ quote . }}}
+{{- $witness := include "lamppost.witnessUrl" . }}
+{{- if eq .Values.shape "pair" }}
+# The init container needs these, too, because its copy has to get in sync.
+- {name: LAMPPOST_KV_PAIR, value: "true"}
+- {name: LAMPPOST_KV_FAILOVER_TIMEOUT, value: {{ quote .Values.failover.timeout }}}
+{{- if $witness }}
+- {name: LAMPPOST_KV_WITNESS, value: {{ quote $witness }}}
 {{- else }}
-- {name: LAMPPOST_KV_FAILOVER_WAIT, value: {{ quote .Values.redis.wait }}}
+- {name: LAMPPOST_KV_FAILOVER_WAIT, value: {{ quote .Values.failover.wait }}}
+{{- end }}
+{{- end }}
+{{- with include "lamppost.redisPort" . }}
+- {name: LAMPPOST_KV_REDIS_PORT, value: {{ quote . }}}
 {{- end }}
 {{- if .Values.tlsSecret }}
 {{- include "lamppost.tlsEnv" "KV" }}

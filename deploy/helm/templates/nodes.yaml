@@ -44,7 +44,9 @@ spec:
             - {name: LAMPPOST_KV_METRICS_LISTEN, value: $(POD_IP)}
           ports:
             - {name: api, containerPort: 8000}
-            - {name: redis, containerPort: 6379}
+            {{- with include "lamppost.redisPort" . }}
+            - {name: redis, containerPort: {{ . }}}
+            {{- end }}
             - {name: metrics, containerPort: 9100}
           {{- include "lamppost.probes" . | nindent 10 }}
           {{- if include "lamppost.witnessUrl" . }}
@@ -62,7 +64,7 @@ spec:
           configMap: {name: {{ $name }}-join}
         {{- include "lamppost.tlsVolumes" (list . "secret") | indent 8 }}
   volumeClaimTemplates:
-    {{- include "lamppost.volumeClaim" (list . .Values.storage.size) | nindent 4 }}
+    {{- include "lamppost.volumeClaim" (list . .Values.storage.size (include "lamppost.shape" .)) | nindent 4 }}
 ---
 # The number of nodes is here instead of in the pods, so that scaling restarts no pod.
 apiVersion: v1
@@ -92,8 +94,8 @@ spec:
     # Tells a service mesh not to expect only gRPC: replicas also pass Redis connections on to this port.
     - {name: api, port: 8000, targetPort: api, appProtocol: tcp}
 ---
-# Leads clients to a ready pod. Redis clients can use any pod while there is a primary. The affinity lets a client read
-# its own writes otherwise: over gRPC, during a cut, and with independent nodes.
+# Leads clients to a ready pod. The clients of a pair can use any pod while there is a primary. The affinity lets a
+# client read its own writes otherwise: during a cut, and in a cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -108,7 +110,9 @@ spec:
     {{- include "lamppost.selector" $kv | nindent 4 }}
   ports:
     - {name: api, port: 8000, targetPort: api}
-    - {name: redis, port: 6379, targetPort: redis}
+    {{- with include "lamppost.redisPort" . }}
+    - {name: redis, port: {{ . }}, targetPort: redis}
+    {{- end }}
 ---
 # Also covers the witness, because a node may stop only while the witness runs.
 apiVersion: policy/v1

@@ -64,7 +64,7 @@ spec:
         {{- include "lamppost.tlsVolumes" (list . "witness") | indent 8 }}
       {{- end }}
   volumeClaimTemplates:
-    {{- include "lamppost.volumeClaim" (list . .Values.witness.storageSize) | nindent 4 }}
+    {{- include "lamppost.volumeClaim" (list . .Values.witness.storageSize "cluster") | nindent 4 }}
 ---
 # Its address outlasts the pod, so the nodes need not wait for their DNS caches after a restart of the witness.
 apiVersion: v1

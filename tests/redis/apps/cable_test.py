@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 
-from tests.redis.servers import INDEPENDENT, two_nodes
+from tests.redis.servers import two_nodes, wait_until_in_sync
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
 
 
@@ -113,7 +113,8 @@ class CableTest(unittest.TestCase):
     def setUp(self):
         cleanup = contextlib.ExitStack()
         self.addCleanup(cleanup.close)
-        self.nodes = cleanup.enter_context(two_nodes(*INDEPENDENT))
+        self.nodes = cleanup.enter_context(two_nodes())
+        wait_until_in_sync(*self.nodes)
         self.a, self.b = (Host(node, cleanup) for node in self.nodes)
         self.sides = [(self.a, self.b), (self.b, self.a)]
         self.users = []
@@ -121,10 +122,20 @@ class CableTest(unittest.TestCase):
     def cut(self):
         # A pause of A cuts the link in both directions. Unlike the fault "cut", it outlasts a restart of B.
         self.a.node.cli("fault", "pause", "A")
+        for node in self.nodes:
+            wait_until_in_sync(node)
+        self.wait_for_applications()
 
     def heal(self):
         self.a.node.cli("fault", "clear")
+        wait_until_in_sync(*self.nodes)
         wait_until_converged(self.nodes)
+        self.wait_for_applications()
+
+    def wait_for_applications(self):
+        """A node closes its connections when its role changes."""
+        for host in self.a, self.b:
+            wait_for(f"the application to reconnect to {host.node.id}", host.is_connected)
 
     def log_in(self, host, story, *, ends_logged_in):
         name = f"user{len(self.users)}"
@@ -167,7 +178,7 @@ class CableTest(unittest.TestCase):
     def cut_shortly_before_sessions_expire(self):
         """Returns the time of the expiry, and the sessions that were renewed on one side, each with that side."""
         # The renewals have to precede the expiry. If the machine is too slow for that, another attempt has more time.
-        for remaining_s in (2, 6, 18, 54):
+        for remaining_s in (6, 18, 54):
             first = len(self.users)
             renewed, logged_out = [], []
             for here, there in self.sides:
