@@ -52,7 +52,7 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       "The node can return with an empty data directory and 'member add'. Before you empty it, check "
       "with\n'lamppost status' that another member has the keys.");
 
-  CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of the Redis port");
+  CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of its pair");
   hand_over
       ->add_option("NODE", arguments->node_id,
                    "The --id of a node that is in sync, or of the survivor with --force")
@@ -66,7 +66,7 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
           "--yes", [arguments] { arguments->confirmation = Confirmation::kGiven; },
           "Skip the confirmation of --force")
       ->needs(force);
-  hand_over->footer("All Redis connections close. Without --force, no write is lost.");
+  hand_over->footer("Without --force, no write is lost. The connections of a Redis port close.");
 }
 
 void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {

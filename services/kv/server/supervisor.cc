@@ -101,8 +101,10 @@ absl::StatusOr<OwedWrites> ReadOwedWrites(const Settings& settings, Pace* pace) 
     is_latest = decoded.ok() && !entry.may_be_outdated;
   };
   absl::Status status = ReadDamagedSpace(settings.data_directory, Space::kMeta, is_state, decode, pace);
-  OwedWrites owed = OwedWrites::Of(settings.node_id, state, state, settings.failover.has_value());
-  owed.may_be_incomplete = !is_latest && settings.failover.has_value();
+  // A store that does not open has not been checked against the options.
+  const bool is_pair = settings.failover || state.shape == Shape::kPair;
+  OwedWrites owed = OwedWrites::Of(settings.node_id, state, state, is_pair);
+  owed.may_be_incomplete = !is_latest && is_pair;
   if (status.ok() && owed.may_be_incomplete) {
     const auto add = [&](absl::string_view key, absl::string_view record) {
       owed.AddLaterRecord(state, key, record);

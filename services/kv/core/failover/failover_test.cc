@@ -163,7 +163,7 @@ TEST_F(FailoverTest, CandidateThatMayLackWritesWaitsForThoseOfItsVoter) {
   Hear(StateOf(Role::kWaiting, {}, 1));
   MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
   EXPECT_EQ(a_->state().role, Role::kCandidate);
-  EXPECT_TRUE(absl::StartsWith(a_->status().detail, "Redis clients wait until")) << a_->status().detail;
+  EXPECT_TRUE(absl::StartsWith(a_->status().detail, "clients wait until")) << a_->status().detail;
 }
 
 class FullCandidateTest : public FailoverTest {

@@ -26,6 +26,7 @@ TEST(WitnessLinkTest, AcceptsOnlyADurableThirdNodeWithoutPeers) {
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("A"); }), HasSubstr("this node itself"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("B"); }), HasSubstr("is a member"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->add_peers(); }), HasSubstr("has peers"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->mutable_pair(); }), HasSubstr("belongs to a pair"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_durability(v1::DURABILITY_INTERVAL); }),
               HasSubstr("interval"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_write_refusal(v1::WRITE_REFUSAL_DISK_FULL); }),
