@@ -283,11 +283,15 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
       const bool is_first = batch == batches_.front();
       if (batch->sent) batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
       if (is_first && effect == Effect::kDone) batch->done = end.status;
-      if (batch->worst != Effect::kNone && batch->stays) failover = Failover::kNever;
+      if (batch->worst == Effect::kNone || !batch->stays) continue;
+      batch->request.set_retry(true);
+      failover = Failover::kNever;
     }
     // Time without pending batches does not count.
     if (retry_.attempts() == 0) retry_.Begin(SeriesEndMs(progress_ms_));
   }
+  if (!over && failover == Failover::kNever && client_->IsPairAfter(end.status, retry_.node()))
+    failover = Failover::kAlways;
   if (!over) decision = retry_.OnFailure(end.status, end.reach, now_us / 1000, failover);
   const bool again = !over && decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {

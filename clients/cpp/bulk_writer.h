@@ -6,8 +6,8 @@
 //
 // Each batch gets a request id. Unanswered batches, limited by BulkOptions, are kept and sent again when the
 // stream breaks: first to the same node, then to others, unless increments or conditional writes may have
-// had an effect. Add blocks while there is no room, so a slow node slows the sender down. A stream
-// without an answer for 10 s counts as broken.
+// had an effect in a cluster. At a pair, these are marked as retries instead. Add blocks while there is no
+// room, so a slow node slows the sender down. A stream without an answer for 10 s counts as broken.
 //
 // A proxy may limit the size of a whole stream. Once a proxy has broken a stream, or a batch could not be
 // sent again through a proxy, the writer therefore starts a new stream after every kShortStreamBytesMax.

@@ -44,6 +44,21 @@ BulkEnd WriteOneBatch(const ClientOptions& options, std::shared_ptr<TimeSource> 
   return writer.Finish();
 }
 
+TEST(BulkWriterTest, MovesAConditionalBatchToTheOtherNodeOfAPairAndMarksIt) {
+  FakeNode first("A");
+  FakeNode second("B");
+  second.service().BecomePair();
+  for (int i = 0; i < 2; ++i) first.service().RefuseNext(kLost);
+  Client client(OptionsFor({first.port(), second.port()}));
+  BulkWriter writer(&client, BulkOptions());
+  std::vector<kv::v1::WriteOperation> operations = PutOf("lock");
+  *operations[0].mutable_put()->mutable_condition() = IfAbsent();
+  ASSERT_TRUE(writer.Add(std::move(operations)));
+  EXPECT_EQ(writer.Finish().outcome, Outcome::kDone);
+  EXPECT_EQ(first.service().writes_applied(), 0);
+  EXPECT_EQ(second.service().marked_batches(), 1);
+}
+
 TEST(BulkWriterTest, ReportsAllAnswersInOrderAndAdvancesTheClock) {
   FakeNode node("A");
   Client client(OptionsFor({node.port()}));

@@ -1,6 +1,7 @@
 #include "clients/cpp/client.h"
 
 #include <algorithm>
+#include <functional>
 #include <type_traits>
 #include <utility>
 
@@ -157,15 +158,6 @@ Request AmendmentOf(absl::string_view key, const CallOptions& call) {
   return request;
 }
 
-// Reads have no request id.
-template <typename Request>
-void SetRequestId(const std::string& request_id, Request* request) {
-  if constexpr (!std::is_same_v<Request, v1::GetRequest> && !std::is_same_v<Request, v1::ScanRequest> &&
-                !std::is_same_v<Request, v1::StatusRequest>) {
-    request->set_request_id(request_id);
-  }
-}
-
 // The conditions of a batch belong to its operations.
 template <typename Request>
 absl::Status SetCondition(const v1::Condition& condition, Request* request) {
@@ -240,9 +232,10 @@ bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperatio
 }
 
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
-                                      ProbeFn probe) {
+                                      ProbeFn probe, ShapeFn ask_shape) {
   ConnectionOptions connection;
   connection.probe = std::move(probe);
+  connection.ask_shape = std::move(ask_shape);
   for (const Address& address : options.nodes) connection.nodes.push_back(address.HostPort());
   connection.timeout_ms = options.timeout_ms;
   connection.retry = options.retry;
@@ -315,10 +308,8 @@ Client::Client(ClientOptions options, ClientEnvironment environment)
     : options_(std::move(options)),
       environment_(std::move(environment)),
       session_(options_.session),
-      connection_(
-          ConnectionOptionsOf(options_, environment_, [this](size_t node, Probe probe, int64_t timeout_ms) {
-            return ProbeNode(node, probe, timeout_ms);
-          })) {
+      connection_(ConnectionOptionsOf(options_, environment_, std::bind_front(&Client::ProbeNode, this),
+                                      std::bind_front(&Client::AskShape, this))) {
   for (const Address& address : options_.nodes) {
     stubs_.push_back(environment_.stub_factory ? environment_.stub_factory(address)
                                                : MakeGrpcNodeStub(address, options_.credentials));
@@ -333,16 +324,32 @@ absl::Status Client::ProbeNode(size_t node, Probe probe, int64_t timeout_ms) {
   return stubs_[node]->Get(request, timeout_ms, &response).status;
 }
 
+Shape Client::AskShape(size_t node, int64_t timeout_ms) {
+  v1::StatusResponse response;
+  if (!stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status.ok()) return Shape::kUnknown;
+  return response.has_pair() ? Shape::kPair : Shape::kCluster;
+}
+
+// The request id of a write with Failover::kWithoutEffect names a node, and is final once it is marked.
 template <typename Request, typename Response>
 void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method, Request* request,
                  Result<Response>* result) {
+  constexpr bool kIsWrite = requires {
+    request->retry();
+  };
   CallEnd end = connection_.Call(spec, [&](size_t node, uint64_t clock, int64_t timeout_ms) {
     request->mutable_clock()->set_counter(clock);
     if (session_ != nullptr) SetSession(*session_, request);
-    if (spec.failover == Failover::kWithoutEffect)
-      SetRequestId(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()), request);
+    if constexpr (kIsWrite) {
+      if (spec.failover == Failover::kWithoutEffect && !request->retry())
+        request->set_request_id(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()));
+    }
     result->response.Clear();
     const AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
+    if constexpr (kIsWrite) {
+      const bool may_have_run = EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone;
+      if (spec.failover != Failover::kAlways && may_have_run) request->set_retry(true);
+    }
     if (session_ != nullptr && end.status.ok()) MergeSession(result->response, session_.get());
     if (node > 0 && end.status.ok()) MergeSession(result->response, &seen_elsewhere_);
     return end;
@@ -379,10 +386,14 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
   if (spec.failover == Failover::kNever) {
     const absl::StatusOr<size_t> node = NodeOfRetry(options_.nodes, call);
-    result.status = node.status();
-    if (!result.ok()) return result;
+    if (!node.ok() && !connection_.IsPair(/*node=*/0)) {
+      result.status = node.status();
+      return result;
+    }
     spec.kind = CallKind::kResumedWrite;
-    spec.node = *node;
+    spec.node = node.value_or(0);
+    // Only an earlier call makes an id that names a node. Any other id may be new.
+    request.set_retry(WithoutNode(call.request_id) != call.request_id);
   }
   Run<Request, Response>(spec, stub_method, &request, &result);
   if (result.outcome != Outcome::kFailed) result.request_id = request.request_id();

@@ -99,13 +99,14 @@ struct CallOptions {
   // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer have it
   // by the deadline, the outcome is kPending.
   uint32_t replicas = 0;
-  // Increments and conditional writes with the caller's request_id may be retries, so they go to one node
-  // only: to this one (host:port), or else to the node that an id from Result::request_id stands for, or else
-  // to the first one. NODE_UNKNOWN if the client has no such node.
+  // Increments and conditional writes with the caller's request_id may be retries, so in a cluster they go
+  // to one node only: to this one (host:port), or else to the node that an id from Result::request_id stands
+  // for, or else to the first one. NODE_UNKNOWN if the client has no such node. At a pair, they only begin
+  // there.
   std::string node = {};
   // For writes of a single key: FAILED_PRECONDITION (CONDITION_FAILED) unless the condition holds at the
-  // answering node. A condition is no lock: the same write can succeed at two nodes. If Result::outcome is
-  // kUnknown, an earlier attempt may have written the key in spite of this error.
+  // answering node. In a cluster, a condition is no lock: the same write can succeed at two nodes. If
+  // Result::outcome is kUnknown, an earlier attempt may have written the key in spite of this error.
   std::optional<v1::Condition> condition = {};
   // For increments, updates and changes of the expiry: keeps the expiry of a key that has one.
   bool if_no_expiry = false;
@@ -157,9 +158,12 @@ v1::Condition IfVersion(const clock::v1::Timestamp& version);
 void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at);
 void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 
-// Increments and conditional writes stay with a node once an attempt may have had an effect there. Another
-// node may not know the request id: it would count again, or fail the condition because of this very write.
-// An UpdateMap that increments a field counts as an increment.
+// In a cluster, increments and conditional writes stay with a node once an attempt may have had an effect
+// there. Another node may not know the request id: it would count again, or fail the condition because of
+// this very write. An UpdateMap that increments a field counts as an increment.
+//
+// At a pair, these writes move to the other node, too, and are marked as retries. They take effect once, and
+// return the first result. Without a witness, the outcome may stay unknown until both nodes are in sync.
 class Client {
  public:
   // `options.nodes` must not be empty. Connects at the first call.
@@ -212,6 +216,10 @@ class Client {
   const ClientOptions& options() const { return options_; }
   const ClientEnvironment& environment() const { return environment_; }
   ClientClock* mutable_clock() { return &connection_.clock(); }
+  // As in Connection.
+  bool IsPairAfter(const absl::Status& failure, size_t node) {
+    return connection_.IsPairAfter(failure, node);
+  }
 
  private:
   template <typename Request, typename Response>
@@ -229,6 +237,7 @@ class Client {
   void Run(const CallSpec& spec, StubMethod<Request, Response> stub_method, Request* request,
            Result<Response>* result);
   absl::Status ProbeNode(size_t node, Probe probe, int64_t timeout_ms);
+  Shape AskShape(size_t node, int64_t timeout_ms);
 
   const ClientOptions options_;
   const ClientEnvironment environment_;
@@ -275,13 +284,13 @@ class ScanIterator {
 
 const std::string& KeyOf(const v1::WriteOperation& operation);
 bool HasCondition(const v1::WriteOperation& operation);
-// Returns whether the batch has an increment or a condition, or appends to a list, so that only the same node
-// may get its retry.
+// Returns whether the batch has an increment or a condition, or appends to a list, so that in a cluster only
+// the same node may get its retry.
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
-                                      ProbeFn probe = {});
+                                      ProbeFn probe = {}, ShapeFn ask_shape = nullptr);
 
 // Checks that text can be sent: returns INVALID_ARGUMENT with this reason if it is not UTF-8. `what` names
 // the text in the message, for example "the address".

@@ -389,6 +389,94 @@ TEST_F(ClientTest, AnIncrementStaysWhereItMayHaveCounted) {
   EXPECT_THAT(ports, ::testing::ElementsAre(1, 2, 2, 2, 2, 2, 2));
 }
 
+class PairClientTest : public ClientTest {
+ protected:
+  PairClientTest() {
+    network_.shape = Shape::kPair;
+    locking_.condition = IfAbsent();
+  }
+
+  static absl::Status Unavailable(absl::string_view reason) {
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reason, "wait", 250);
+  }
+  // Returns the ports of the attempts so far, with a star for each one that is marked as a retry.
+  std::string TakeAttempts() {
+    std::string text;
+    for (const SeenAttempt& attempt : std::exchange(network_.seen, {}))
+      text += std::to_string(attempt.port) + (attempt.is_retry ? "* " : " ");
+    return text;
+  }
+
+  Client pair_{OptionsFor({1, 2}), network_.Environment()};
+  CallOptions locking_;
+};
+
+TEST_F(PairClientTest, MovesAnIncrementWithItsIdAndMarksIt) {
+  network_.Add(kLost);
+  const auto result = pair_.Increment("x", 1);
+  EXPECT_TRUE(result.ok());
+  for (const SeenAttempt& attempt : network_.seen) EXPECT_EQ(attempt.request_id, result.request_id);
+  EXPECT_EQ(TakeAttempts(), "1 2* ");
+}
+
+TEST_F(PairClientTest, MarksOnlyAfterAnAttemptThatMayHaveRun) {
+  network_.Add(Unavailable("NO_PRIMARY"));
+  network_.Add(Unavailable("PRIMARY_LOST"));
+  EXPECT_TRUE(pair_.Put("lock", TextValue("1"), locking_).ok());
+  EXPECT_EQ(TakeAttempts(), "1 2 1* ");
+}
+
+TEST_F(PairClientTest, StaysWhileNoNodeTellsItsShape) {
+  network_.shape = Shape::kUnknown;
+  for (int i = 0; i < 3; ++i) network_.Add(kLost);
+  EXPECT_TRUE(pair_.Increment("x", 1).ok());
+  EXPECT_EQ(TakeAttempts(), "1 1* 1* 1* ");
+}
+
+TEST_F(PairClientTest, OutlastsAFailOverWithTheDefaultOptions) {
+  network_.Add(kLost);
+  for (int i = 0; i < 8; ++i) {
+    network_.Add(Unavailable("NO_PRIMARY"));
+    network_.Add(kRefused, Reach::kNotSent);
+  }
+  const int64_t began_ms = network_.time->NowMs();
+  EXPECT_TRUE(pair_.Increment("x", 1).ok());
+  EXPECT_GT(network_.time->NowMs() - began_ms, 5000);
+}
+
+TEST_F(PairClientTest, AnUnknownOutcomeNamesAnIdForEitherNode) {
+  network_.Add(kLost);
+  for (int i = 0; i < 31; ++i) network_.Add(Unavailable("OUTCOME_UNKNOWN"));
+  const auto unknown = pair_.Increment("x", 1);
+  EXPECT_EQ(unknown.outcome, Outcome::kUnknown);
+  EXPECT_THAT(std::string(unknown.status.message()), ::testing::EndsWith(network_.seen.front().request_id));
+  network_.script.clear();
+  TakeAttempts();
+
+  CallOptions call;
+  call.request_id = unknown.request_id;
+  EXPECT_TRUE(Client(OptionsFor({2}), network_.Environment()).Increment("x", 1, call).ok());
+  EXPECT_EQ(network_.seen.front().request_id, unknown.request_id);
+  EXPECT_EQ(TakeAttempts(), "2* ");
+}
+
+TEST_F(PairClientTest, MovesAnIncrementWithTheCallersId) {
+  CallOptions call;
+  call.request_id = "mine";
+  network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_TRUE(pair_.Increment("x", 1, call).ok());
+  EXPECT_EQ(TakeAttempts(), "1 2 ");
+}
+
+TEST_F(PairClientTest, AFailedConditionIsFinalUnlessAnAttemptMayStillRun) {
+  for (const auto& [first, outcome] : {std::pair(kLost, Outcome::kFailed), {kSlow, Outcome::kUnknown}}) {
+    network_.Add(first);
+    network_.Add(MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED", "taken"));
+    Client client(OptionsFor({1, 2}), network_.Environment());
+    EXPECT_EQ(client.Put("lock", TextValue("1"), locking_).outcome, outcome) << first;
+  }
+}
+
 TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {
   const ClientOptions options = OptionsFor({1, 2, 3});
   Client client(options, network_.Environment());

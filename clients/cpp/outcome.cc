@@ -68,7 +68,9 @@ Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   }
   if (reach == Reach::kNotSent) return Effect::kNone;
   if (reason == reasons::kReplicasPending) return Effect::kDone;
-  if (reason == reasons::kStorageFailed || reason == reasons::kRunInterrupted) return Effect::kPossible;
+  if (reason == reasons::kStorageFailed || reason == reasons::kRunInterrupted ||
+      reason == reasons::kPrimaryLost || reason == reasons::kOutcomeUnknown)
+    return Effect::kPossible;
   if (IsAdmissionError(status.code())) return Effect::kNone;
   const bool refused = status.code() == absl::StatusCode::kUnavailable && !reason.empty();
   return refused ? Effect::kNone : Effect::kPossible;
@@ -85,6 +87,12 @@ bool NodeIsInTrouble(const absl::Status& status) {
   return (code == absl::StatusCode::kUnavailable || code == absl::StatusCode::kDeadlineExceeded ||
           code == absl::StatusCode::kCancelled) &&
          ErrorReason(status) != reasons::kReplicasPending;
+}
+
+bool IsFromPair(const absl::Status& status) {
+  const std::string reason = ErrorReason(status);
+  return reason == reasons::kNoPrimary || reason == reasons::kPrimaryLost ||
+         reason == reasons::kOutcomeUnknown;
 }
 
 absl::Status AsRefusal(absl::Status status) {

@@ -43,8 +43,9 @@ bool IsAdmissionError(absl::StatusCode code);
 
 // Evaluates the status of an attempt. A request had no effect if it was not sent, or if the server rejected
 // it: with a code such as INVALID_ARGUMENT, or with UNAVAILABLE and a Lamppost reason. There are exceptions:
-// after STORAGE_FAILED the write may be on disk, after RUN_INTERRUPTED the function had started, and after
-// REPLICAS_PENDING the write is done. After any other error, the request may have had an effect.
+// after STORAGE_FAILED the write may be on disk, after PRIMARY_LOST or OUTCOME_UNKNOWN the other node of a
+// pair may have it, after RUN_INTERRUPTED the function had started, and after REPLICAS_PENDING the write is
+// done. After any other error, the request may have had an effect.
 //
 // For a resumed write, only errors about the request itself exclude an effect. If the server is unreachable
 // or overloaded, or answers REQUEST_ID_EXPIRED, the earlier call with this id may still have had an effect.
@@ -55,6 +56,9 @@ Outcome OutcomeOf(const absl::Status& status, Effect worst);
 
 // Returns whether the failure concerns the node and not the request.
 bool NodeIsInTrouble(const absl::Status& status);
+
+// Whether only a node of a pair gives this error.
+bool IsFromPair(const absl::Status& status);
 
 // Marks an error as a refused connection: there is no server at the address, the name is unknown, or the
 // certificates do not match. A quick retry only helps if the server is starting.

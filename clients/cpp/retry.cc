@@ -43,14 +43,18 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   call.status =
       MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
+  size_t id_node = node;
+  bool may_run_late = false;  // An attempt has timed out, and may still wait in a node that hangs.
   while (true) {
     const int64_t start_us = time.NowUs();
     const int64_t attempt_timeout_ms = policy.AttemptTimeoutMs(start_us / 1000);
     if (attempt_timeout_ms <= 0) {
-      return Finish(spec, std::move(call), worst, "the timeout has passed", time.NowMs() - started_ms);
+      return Finish(spec, std::move(call), worst, id_node, "the timeout has passed",
+                    time.NowMs() - started_ms);
     }
     const uint64_t clock = clock_.Tick();
     const bool would_stay = spec.failover == Failover::kWithoutEffect && worst == Effect::kNone;
+    if (would_stay) id_node = node;
     AttemptEnd end = would_stay ? ProbeAndAttempt(attempt, node, clock, attempt_timeout_ms)
                                 : attempt(node, clock, attempt_timeout_ms);
     if (end.server_clock) clock_.Observe(*end.server_clock);
@@ -58,20 +62,30 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     const int64_t end_us = time.NowUs();
     if (end.reach == Reach::kSent && !IsUnanswered(end.status)) quiet_at_ms_[node] = end_us / 1000 + kQuietMs;
 
+    const Effect effect = EffectOf(spec.kind, end.reach, end.status);
+    // If a write is known to be done, later errors do not change that.
+    const bool keeps_status = call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone;
+    worst = call.attempts == 0 ? effect : std::max(worst, effect);
+    const bool is_bound = spec.failover == Failover::kNever ||
+                          (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);
+    const bool is_pair = is_bound || IsFromPair(end.status) ? IsPairAfter(end.status, node, deadline_ms)
+                                                            : shape_ == Shape::kPair;
+    // A pair checks a condition only if no earlier attempt has taken effect.
+    may_run_late |= end.reach == Reach::kSent && absl::IsDeadlineExceeded(end.status);
+    if (is_pair && !may_run_late && ErrorReason(end.status) == reasons::kConditionFailed)
+      worst = Effect::kNone;
+
     RetryDecision decision;
     if (end.status.ok()) {
       policy.OnSuccess();
       if (call.attempts > 0 && node < current_) current_ = node;  // The node has recovered.
     } else {
-      decision = policy.OnFailure(end.status, end.reach, end_us / 1000);
-      if (spec.failover != Failover::kAlways && end.reach == Reach::kSent)
+      if (is_pair) policy.NotePair();
+      decision = policy.OnFailure(end.status, end.reach, time.NowMs());
+      if (spec.failover != Failover::kAlways && !is_pair && end.reach == Reach::kSent)
         decision = UnlessDiverted(std::move(decision), end.status);
     }
     const bool retry = decision.action == RetryDecision::Action::kRetry;
-    const Effect effect = EffectOf(spec.kind, end.reach, end.status);
-    // If a write is known to be done, later errors do not change that.
-    const bool keeps_status = call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone;
-    worst = call.attempts == 0 ? effect : std::max(worst, effect);
     if (!keeps_status) call.status = end.status;
     call.node = end.server.empty() ? options_.nodes[node] : end.server;
     ++call.attempts;
@@ -80,14 +94,29 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                          clock, end.server_clock,
                          retry ? std::optional<int64_t>(decision.delay_ms) : std::nullopt});
     }
-    const bool may_leave = spec.failover == Failover::kAlways ||
-                           (spec.failover == Failover::kWithoutEffect && worst == Effect::kNone);
     // Other calls leave a failing node at once, even if this call has to stay.
     const size_t next = decision.use_next_node || NodeIsInTrouble(end.status) ? MoveOn(node) : node;
-    if (decision.use_next_node && may_leave) node = next;
-    if (!retry) return Finish(spec, std::move(call), worst, decision.why, end_us / 1000 - started_ms);
+    if (decision.use_next_node && (!is_bound || is_pair)) node = next;
+    if (!retry)
+      return Finish(spec, std::move(call), worst, id_node, decision.why, end_us / 1000 - started_ms);
     time.SleepMs(decision.delay_ms);
   }
+}
+
+bool Connection::IsPair(size_t node, int64_t deadline_ms) {
+  if (shape_ == Shape::kUnknown && options_.ask_shape) {
+    const int64_t timeout_ms = std::min(kShapeTimeoutMs, (deadline_ms - options_.time->NowMs()) / 2);
+    const Shape shape = timeout_ms > 0 ? options_.ask_shape(node, timeout_ms) : Shape::kUnknown;
+    if (shape != Shape::kUnknown) shape_ = shape;
+  }
+  return shape_ == Shape::kPair;
+}
+
+bool Connection::IsPairAfter(const absl::Status& failure, size_t node, int64_t deadline_ms) {
+  if (IsFromPair(failure)) shape_ = Shape::kPair;
+  const size_t nodes = options_.nodes.size();
+  const bool could_move = IsProxyFailure(failure) || (nodes > 1 && NodeIsInTrouble(failure));
+  return could_move ? IsPair((node + 1) % nodes, deadline_ms) : shape_ == Shape::kPair;
 }
 
 AttemptEnd Connection::ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms) {
@@ -126,8 +155,8 @@ size_t Connection::FirstNode(int64_t deadline_ms) {
   return current;
 }
 
-CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl::string_view why,
-                           int64_t elapsed_ms) {
+CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, size_t id_node,
+                           absl::string_view why, int64_t elapsed_ms) {
   end.outcome = OutcomeOf(end.status, worst);
   if (end.status.ok()) return end;
   std::string message(end.status.message());
@@ -142,9 +171,9 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl
   if (needs_request_id && !spec.request_id.empty()) {
     const bool names_node = spec.failover == Failover::kWithoutEffect;
     absl::StrAppend(&message, ", request id ",
-                    names_node ? RequestIdAt(spec.request_id, end.node) : spec.request_id);
+                    names_node ? RequestIdAt(spec.request_id, options_.nodes[id_node]) : spec.request_id);
   }
-  if (needs_request_id && spec.failover != Failover::kAlways)
+  if (needs_request_id && spec.failover != Failover::kAlways && shape_ != Shape::kPair)
     absl::StrAppend(&message, "; retry it only at the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);

@@ -58,6 +58,11 @@ enum class Probe {
 // Makes a cheap read at a node. Must be thread-safe.
 using ProbeFn = std::function<absl::Status(size_t node, Probe probe, int64_t timeout_ms)>;
 
+enum class Shape { kUnknown, kCluster, kPair };
+
+// Asks a node for its shape. Returns kUnknown after an error. Must be thread-safe.
+using ShapeFn = std::function<Shape(size_t node, int64_t timeout_ms)>;
+
 struct ConnectionOptions {
   std::vector<std::string> nodes;     // Their names, in order of preference; at least one.
   std::optional<int64_t> timeout_ms;  // For calls without their own.
@@ -66,18 +71,19 @@ struct ConnectionOptions {
   std::shared_ptr<TimeSource> time;  // Required.
   RandomSource random;               // Required.
   ProbeFn probe;                     // Empty: no probes, so calls never return to an earlier node.
+  ShapeFn ask_shape;                 // Empty: only an error can show that the nodes are a pair.
 };
 
 struct CallSpec {
   absl::string_view method;
   CallKind kind = CallKind::kRead;
   // For calls that change something. Only used in messages. With Failover::kWithoutEffect, attempts must send
-  // RequestIdAt(request_id, node).
+  // RequestIdAt(request_id, node), with the node of the first attempt that may have had an effect.
   std::string request_id;
   std::optional<int64_t> timeout_ms;  // Unset: the connection's.
   absl::string_view noun = "write";   // For messages: "the write may or may not have taken effect".
   Failover failover = Failover::kAlways;
-  size_t node = 0;  // The only node to use with Failover::kNever.
+  size_t node = 0;  // With Failover::kNever: the first node to use, and in a cluster the only one.
 };
 
 struct CallEnd {
@@ -96,6 +102,9 @@ struct CallEnd {
 //
 // A write with Failover::kWithoutEffect could not leave a node that hangs. So if there is another node, it
 // first probes a node that has not answered for kQuietMs.
+//
+// When a write first has to stay with a failing node, the connection asks the next node for its shape. At a
+// pair, all writes then move freely.
 class Connection {
  public:
   // Makes an attempt at options.nodes[node]. `clock` must be sent with the request.
@@ -104,10 +113,17 @@ class Connection {
   static constexpr int64_t kQuietMs = 100;
   static constexpr int64_t kProbeIntervalMs = 5000;
   static constexpr int64_t kProbeTimeoutMs = 250;  // For each node.
+  static constexpr int64_t kShapeTimeoutMs = 1000;
 
   explicit Connection(ConnectionOptions options);
 
   CallEnd Call(const CallSpec& spec, Attempt attempt);
+
+  // Returns whether the nodes are a pair. Until a node has answered, asks this one, for at most half of the
+  // time up to the deadline.
+  bool IsPair(size_t node, int64_t deadline_ms = kNoDeadline);
+  // The same after a failure at this node. Asks the next node, and only if the answer would change the retry.
+  bool IsPairAfter(const absl::Status& failure, size_t node, int64_t deadline_ms = kNoDeadline);
 
   ClientClock& clock() { return clock_; }
   const ClientClock& clock() const { return clock_; }
@@ -119,7 +135,9 @@ class Connection {
   size_t FirstNode(int64_t deadline_ms);
   // Makes the attempt, unless the node has been quiet and does not respond to a probe.
   AttemptEnd ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms);
-  CallEnd Finish(const CallSpec& spec, CallEnd end, Effect worst, absl::string_view why, int64_t elapsed_ms);
+  // id_node: the node that the request id stands for.
+  CallEnd Finish(const CallSpec& spec, CallEnd end, Effect worst, size_t id_node, absl::string_view why,
+                 int64_t elapsed_ms);
 
   const ConnectionOptions options_;
   std::atomic<size_t> current_{0};
@@ -128,6 +146,7 @@ class Connection {
   // connection already shows that the node responds.
   std::vector<std::atomic<int64_t>> quiet_at_ms_;
   std::atomic<bool> has_reached_server_{false};
+  std::atomic<Shape> shape_{Shape::kUnknown};
   RetryBudget budget_;
   ClientClock clock_;
 };

@@ -17,6 +17,9 @@
 namespace lamppost::client {
 namespace {
 
+// A fail-over takes a few seconds. With longer delays, a call could miss its end.
+constexpr double kPairBackoffMaxMs = 500;
+
 // Whether the node rejects every write, or is no such server at all, while others may accept the call.
 bool RejectsWrites(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
@@ -28,7 +31,7 @@ bool RejectsWrites(const absl::Status& status) {
 bool IsUnready(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   return reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember ||
-         reason == reasons::kSessionAhead;
+         reason == reasons::kSessionAhead || reason == reasons::kNoPrimary;
 }
 
 }  // namespace
@@ -85,11 +88,18 @@ RetryPolicy::RetryPolicy(const RetryOptions& options, CallKind kind, int64_t dea
       budget_(budget),
       random_(std::move(random)),
       nodes_(nodes),
+      backoff_max_ms_(static_cast<double>(options.backoff_max_ms)),
       backoff_ms_(static_cast<double>(options.backoff_initial_ms)) {}
 
 int64_t RetryPolicy::AttemptTimeoutMs(int64_t now_ms) const {
   if (deadline_ms_ == kNoDeadline) return options_.attempt_timeout_ms;
   return std::max<int64_t>(0, std::min(options_.attempt_timeout_ms, deadline_ms_ - now_ms));
+}
+
+void RetryPolicy::NotePair() {
+  is_at_pair_ = true;
+  backoff_max_ms_ = std::min(backoff_max_ms_, kPairBackoffMaxMs);
+  backoff_ms_ = std::min(backoff_ms_, backoff_max_ms_);
 }
 
 void RetryPolicy::OnSuccess() {
@@ -99,7 +109,7 @@ void RetryPolicy::OnSuccess() {
 bool RetryPolicy::ShouldLeaveNode(const absl::Status& status, Reach reach) {
   if (RejectsWrites(status)) return true;
   if (!NodeIsInTrouble(status)) return false;
-  has_kept_node_ = !has_kept_node_ && EffectOf(kind_, reach, status) == Effect::kPossible;
+  has_kept_node_ = !is_at_pair_ && !has_kept_node_ && EffectOf(kind_, reach, status) == Effect::kPossible;
   return !has_kept_node_;
 }
 
@@ -127,7 +137,7 @@ bool RetryPolicy::HasOnlyWaited(const absl::Status& status, Reach reach) const {
 
 int64_t RetryPolicy::NextDelayMs(const absl::Status& status) {
   const int64_t jitter_ms = static_cast<int64_t>(random_() * backoff_ms_);
-  backoff_ms_ = std::min(backoff_ms_ * options_.backoff_factor, static_cast<double>(options_.backoff_max_ms));
+  backoff_ms_ = std::min(backoff_ms_ * options_.backoff_factor, backoff_max_ms_);
   const int64_t server_delay_ms = std::max<int64_t>(0, RetryDelayMs(status).value_or(0));
   return server_delay_ms + jitter_ms;
 }
@@ -151,6 +161,7 @@ std::string RetryPolicy::WhyNoMoreAttempts() const {
 
 RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms) {
   ++attempts_;
+  if (IsFromPair(status)) NotePair();
   RetryDecision decision;
   decision.use_next_node = ShouldLeaveNode(status, reach);
   // If a node rejects all writes, is not ready or refuses the connection, others may still accept
@@ -175,7 +186,8 @@ RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, in
   }
   // A failure takes a token from the budget only if a retry could help and the attempt did more than wait.
   const bool has_only_waited = HasOnlyWaited(status, reach);
-  const bool budget_allows = has_only_waited || budget_->OnFailure();
+  const bool budget_allows =
+      has_only_waited || (is_at_pair_ && absl::IsUnavailable(status)) || budget_->OnFailure();
   const int64_t delay_ms =
       has_only_waited ? static_cast<int64_t>(random_() * static_cast<double>(options_.backoff_initial_ms))
                       : NextDelayMs(status);

@@ -17,7 +17,8 @@
 namespace lamppost::client {
 
 // Whether a retry may go to another node. That node may not know the request id yet, and apply the write
-// again. This is harmless for a Put, but an increment would count twice, and a condition would fail.
+// again. This is harmless for a Put, but an increment would count twice, and a condition would fail. At a
+// pair, the node that runs a retry knows the id, so every write may move.
 enum class Failover {
   kAlways,
   kWithoutEffect,  // Only while no attempt can have had an effect.
@@ -111,6 +112,10 @@ class RetryPolicy {
   // is none.
   int64_t AttemptTimeoutMs(int64_t now_ms) const;
 
+  // The nodes are a pair. From now on, a retry leaves a failing node at once, and waits for a fail-over with
+  // short delays that cost no tokens.
+  void NotePair();
+
   // Call exactly one of these two after every attempt.
   void OnSuccess();
   RetryDecision OnFailure(const absl::Status& status, Reach reach, int64_t now_ms);
@@ -141,6 +146,8 @@ class RetryPolicy {
   size_t unready_ = 0;          // Attempts at nodes that are not ready, or are behind the session.
   size_t refused_ = 0;          // Attempts without a server at the address.
   bool has_kept_node_ = false;  // The latest failure may have had an effect, and its node is tried again.
+  bool is_at_pair_ = false;
+  double backoff_max_ms_;
   double backoff_ms_;
   std::optional<int64_t> refusal_end_ms_;  // Unset before the first failure.
 };

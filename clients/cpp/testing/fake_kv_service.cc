@@ -41,6 +41,16 @@ int FakeKvService::writes_applied() const {
   return writes_applied_;
 }
 
+void FakeKvService::BecomePair() {
+  std::lock_guard<std::mutex> lock(mutex_);
+  is_pair_ = true;
+}
+
+int FakeKvService::marked_batches() const {
+  std::lock_guard<std::mutex> lock(mutex_);
+  return marked_batches_;
+}
+
 int FakeKvService::calls() const {
   std::lock_guard<std::mutex> lock(mutex_);
   return calls_;
@@ -205,6 +215,7 @@ grpc::Status FakeKvService::BulkWrite(
       const Seen seen = ApplyOnce(request.request_id(), request.operations(), &replayed);
       Stamp(seen.counter, response.mutable_version());
       response.set_replayed(replayed);
+      marked_batches_ += request.retry() ? 1 : 0;
       response.set_sequence(request.sequence());
       Stamp(++clock_, response.mutable_clock());
     }
@@ -222,6 +233,7 @@ grpc::Status FakeKvService::Status(grpc::ServerContext* context, const kv::v1::S
   response->set_node_id(node_id_);
   response->set_incarnation(kNodeIncarnation);
   response->set_state(kv::v1::NODE_STATE_SERVING);
+  if (is_pair_) response->mutable_pair();
   response->set_keys(entries_.size());
   response->set_content_hash("00000000000000000000000000000000");
   return grpc::Status::OK;

@@ -34,10 +34,13 @@ class FakeKvService final : public kv::v1::KvService::Service {
   void SetAfterApply(std::function<void()> hook);
   // Limits the number of keys in a page, whatever the client requests. 0: no limit.
   void SetPageKeysMax(uint32_t page_keys_max);
+  // Lets Status report a pair.
+  void BecomePair();
 
   std::map<std::string, Entry> entries() const;
   int writes_applied() const;
   int calls() const;
+  int marked_batches() const;  // Of BulkWrite, with `retry`.
   uint64_t clock() const;
 
   grpc::Status Put(grpc::ServerContext* context, const kv::v1::PutRequest* request,
@@ -87,6 +90,8 @@ class FakeKvService final : public kv::v1::KvService::Service {
   uint64_t clock_ = 0;
   int writes_applied_ = 0;
   int calls_ = 0;
+  int marked_batches_ = 0;
+  bool is_pair_ = false;
 };
 
 // A gRPC server with the fake service, which runs until destruction. `port`: that of a stopped fake node, or

@@ -47,6 +47,7 @@ struct SeenAttempt {
   int64_t timeout_ms = 0;
   v1::Session session = {};
   uint32_t replicas = 0;
+  bool is_retry = false;
 };
 
 // All nodes share one script. After its end, every attempt succeeds. Not thread-safe.
@@ -56,7 +57,8 @@ struct FakeNetwork {
   std::deque<v1::ScanResponse> pages;
   std::map<std::string, v1::GetResponse> value_pages;  // By their page token.
   v1::ExpireRequest last_expire;
-  v1::Session answered_session;  // Sent with every answer.
+  Shape shape = Shape::kCluster;  // The question about it is not part of the script. kUnknown: it fails.
+  v1::Session answered_session;   // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
 
   void Add(absl::Status status, Reach reach = Reach::kSent, int64_t takes_ms = 0) {
@@ -83,7 +85,7 @@ class FakeStub final : public NodeStub {
   AttemptEnd Put(const v1::PutRequest& request, int64_t timeout_ms, v1::PutResponse* response) override {
     *response->mutable_session() = network_->answered_session;
     return network_->Attempt({port_, "Put", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) override {
     *response = network_->value_pages[request.page_token()];
@@ -94,27 +96,27 @@ class FakeStub final : public NodeStub {
                     v1::DeleteResponse* response) override {
     *response->mutable_session() = network_->answered_session;
     return network_->Attempt({port_, "Delete", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
                        v1::IncrementResponse*) override {
     return network_->Attempt({port_, "Increment", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms, v1::ExpireResponse*) override {
     network_->last_expire = request;
     return network_->Attempt({port_, "Expire", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
                        v1::UpdateMapResponse*) override {
     return network_->Attempt({port_, "UpdateMap", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
                        v1::UpdateSetResponse*) override {
     return network_->Attempt({port_, "UpdateSet", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     if (!network_->pages.empty()) {
@@ -129,9 +131,12 @@ class FakeStub final : public NodeStub {
                    v1::WriteResponse* response) override {
     *response->mutable_session() = network_->answered_session;
     return network_->Attempt({port_, "Write", request.request_id(), request.clock().counter(), timeout_ms,
-                              request.session(), request.replicas()});
+                              request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms, v1::StatusResponse*) override {
+  AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
+                    v1::StatusResponse* response) override {
+    if (network_->shape == Shape::kPair) response->mutable_pair();
+    if (!request.has_clock()) return {network_->shape == Shape::kUnknown ? kRefused : absl::OkStatus()};
     return network_->Attempt({port_, "Status", "", request.clock().counter(), timeout_ms});
   }
 

@@ -89,8 +89,8 @@ class SetUpdate(NamedTuple):
 
 
 class Changed(NamedTuple):
-    """How many fields or members a write has added and removed at the answering node. Both are 0 if another node has
-    applied an earlier attempt."""
+    """How many fields or members a write has added and removed at the answering node. In a cluster, both are 0 if
+    another node has applied an earlier attempt."""
 
     added: int
     removed: int
@@ -99,8 +99,8 @@ class Changed(NamedTuple):
 class If(enum.Enum):
     """A condition of a write. A Version is a condition, too: the key must have a value with that version.
 
-    A condition is no lock. Each node checks only its own data, so the same write can succeed at two nodes. If their
-    values differ, Client.conflicts then shows the loser.
+    In a cluster, a condition is no lock. Each node checks only its own data, so the same write can succeed at two nodes.
+    If their values differ, Client.conflicts then shows the loser. At a pair, the primary checks all conditions.
     """
 
     ABSENT = enum.auto()
@@ -122,8 +122,8 @@ class Client:
     Operations raise one of the exceptions in lamppost.errors. After OutcomeUnknown, repeat the operation with
     request_id=error.request_id. This performs it if the server does not know it yet.
 
-    A write with a `condition` raises ConditionFailed if the condition does not hold at the answering node. A condition
-    is no lock across nodes; see lamppost.If.
+    A write with a `condition` raises ConditionFailed if the condition does not hold at the answering node. In a cluster,
+    a condition is no lock; see lamppost.If.
     """
 
     def __init__(
@@ -149,7 +149,7 @@ class Client:
         session: Optional[Session] = None,
     ) -> Version:
         """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the
-        call returns. condition: is checked only at the answering node, so it is no lock.
+        call returns. condition: see lamppost.If.
 
         A dict or a set must not be empty, and replaces the whole key. To keep concurrent changes, use update_map or
         update_set.
@@ -165,7 +165,7 @@ class Client:
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Version:
-        """Deletes a key, whether it exists or not. condition: as for put; it is no lock."""
+        """Deletes a key, whether it exists or not. condition: as for put."""
         request = kv.DeleteRequest(key=key, replicas=replicas, condition=_condition(condition))
         return _version(self._write("Delete", request, session, request_id).version)
 
@@ -185,9 +185,10 @@ class Client:
         """Adds to a counter, or to this field of a map, and returns the new value at the answering node.
 
         ttl_s: sets the expiry if the counter has none, as a rate limit needs it; with renew, at every call.
-        request_id: an increment counts once only if every call with its id reaches the same node. The id of an exception
-        names that node. With an id of your own, the call goes only to the address `node`, by default the first one.
-        condition: as for put; it is no lock.
+        request_id: in a cluster, an increment counts once only if every call with its id reaches the same node. The id of
+        an exception names that node. With an id of your own, the call goes only to the address `node`, by default the
+        first one. At a pair, the call moves to the other node if necessary.
+        condition: as for put.
         """
         fields = _amendment_fields(key, ttl_s, renew, condition)
         request = kv.IncrementRequest(replicas=replicas, delta=delta, field=field, **fields)
@@ -250,7 +251,7 @@ class Client:
         """Lets a key expire after ttl_s, and keeps its value. Returns False if the key has no value.
 
         A ttl_s of 0 deletes the key. The change loses to a concurrent put or delete. if_no_expiry: keeps an existing
-        expiry. Like the condition, this is checked only at the answering node, so it is no lock.
+        expiry. The node checks this like a condition.
         """
         fields = _expire_fields(key, ttl_s, condition)
         request = kv.ExpireRequest(replicas=replicas, if_no_expiry=if_no_expiry, **fields)
@@ -285,7 +286,7 @@ class Client:
 
         ttls_s: the time to live by key, as for put, increment and update_map. For any other key, the batch changes only
         the expiry, as expire does; math.inf removes it. With increments, request_id, node and renew are as for
-        increment. conditions: by key. If one fails, nothing is written. They are no lock; see lamppost.If.
+        increment. conditions: by key. If one fails, nothing is written. See lamppost.If.
         """
         ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
         request = kv.WriteRequest(replicas=replicas)
@@ -439,6 +440,8 @@ class Client:
         node: str = "",
     ) -> Any:
         request.request_id = request_id
+        if kind == Kind.WRITE and _has_condition(request):
+            kind = Kind.CONDITION
         return self._call(method, request, session, kind, node)
 
     def _pages(self, method: str, request: Any, session: Optional[Session]) -> Iterator[Any]:
@@ -511,6 +514,12 @@ def _condition(condition: Condition) -> Optional[kv.Condition]:
     if isinstance(condition, If):
         return kv.Condition(exists=condition is If.PRESENT)
     return kv.Condition(version=condition._asdict())
+
+
+def _has_condition(request: Any) -> bool:
+    if isinstance(request, kv.WriteRequest):
+        return any(_has_condition(getattr(each, each.WhichOneof("kind"))) for each in request.operations)
+    return hasattr(request, "condition") and bool(request.HasField("condition"))
 
 
 def _names(names: Iterable[str]) -> List[str]:

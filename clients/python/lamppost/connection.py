@@ -1,5 +1,6 @@
 """Repeats an operation at one server after another until it succeeds or its time is up."""
 
+import contextlib
 import enum
 import itertools
 import logging
@@ -12,7 +13,7 @@ import grpc
 
 from lamppost import request_ids
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
-from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Failure, Interruption, OtherNode
+from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Code, Failure, Interruption, OtherNode
 from lamppost.fork import GUARD
 from lamppost.link import Address, Link
 from lamppost.server import Server
@@ -27,6 +28,7 @@ _log = logging.getLogger("lamppost")
 _ATTEMPT_TIMEOUT_S = 2.0
 _ANSWER_AGE_MAX_S = 0.1  # An older answer does not show that the server still runs.
 _CATCH_UP_TIMEOUT_S = 0.5
+_SHAPE_TIMEOUT_S = 1.0
 _PAUSE_MIN_S = 0.05
 _PAUSE_MAX_S = 1.0
 
@@ -39,14 +41,19 @@ class Kind(enum.Enum):
     WATCH      after 0.1 s of quiet   the watch's own
     REWATCH    as WATCH; continues a watch whose stream has broken
     WRITE      on a new link          2 s                   tries the same server once more, then the others
+    CONDITION  as WRITE; a write with a condition, but without an increment
     INCREMENT  after 0.1 s of quiet   2 s                   tries only the same node, at any address
     FUNCTION   after 0.1 s of quiet   none                  tries the same server while it is reachable
+
+    At a pair, the node that runs a retry knows its id. So every write goes to the next server at once. The retries of
+    CONDITION and INCREMENT are marked, so that a pair without a witness runs none that may have run at its other node.
     """
 
     READ = enum.auto()
     WATCH = enum.auto()
     REWATCH = enum.auto()
     WRITE = enum.auto()
+    CONDITION = enum.auto()
     INCREMENT = enum.auto()
     FUNCTION = enum.auto()
 
@@ -77,7 +84,7 @@ class Connection:
         """Returns the first response of `send`, or raises an Error whose __cause__ is the deciding Failure.
 
         Sets the clock of the request before each attempt, and its request id if it needs one. An id that is already set
-        may have been used before. node: the only address for an increment with such an id.
+        may have been used before. node: the first address for an increment with such an id, and in a cluster the only one.
         """
         if not self.servers:
             raise ValueError("no server for this operation: pass nodes=… (for the store) or servers=… to the Client")
@@ -101,7 +108,8 @@ class _Operation:
         self._send = send
         self._started_at = time.monotonic()
         self._until = self._started_at + timeout_s
-        self._has_effect = kind in (Kind.WRITE, Kind.INCREMENT, Kind.FUNCTION)
+        self._has_effect = kind in (Kind.WRITE, Kind.CONDITION, Kind.INCREMENT, Kind.FUNCTION)
+        self._marks_retries = kind in (Kind.CONDITION, Kind.INCREMENT)
         self._given_id = request.request_id if self._has_effect else ""
         self._new_id = request_ids.NewId() if self._has_effect and not self._given_id else None
         self._counts_at = request_ids.node_of_increment(self._given_id)  # The only node id to send to; "" for any.
@@ -111,6 +119,12 @@ class _Operation:
         self._round: Set[Server] = set()  # The servers that were tried since the latest pause.
         self._pause_s = _PAUSE_MIN_S
         self._has_stayed = False
+        self._is_at_pair = False
+        self._knows_shape = False
+        self._may_run_late = False  # An attempt has timed out, and may still wait in a node that hangs.
+        if self._marks_retries:
+            # Only an earlier operation makes an id that names its destination. Any other id may be new.
+            request.retry = bool(self._counts_at) or any(map(self._is_suggested, self._servers))
 
     def run(self) -> Any:
         server = self._first_server()
@@ -122,6 +136,8 @@ class _Operation:
                 failure = caught
             _log.info("attempt %d at %s: %s", attempts, server.address.text, failure)
             self._record(server, failure, attempts)
+            if failure.is_server_fault and len(self._servers) == 1 and not self._knows_shape:
+                self._ask_others_for_shape(server)
             # REPLICAS_PENDING proves the write done, whatever follows. An increment is decided at its own node.
             is_elsewhere = isinstance(failure, OtherNode) or (self._counts_at and server not in self._may_be_done_at)
             if deciding is None or not (deciding.reason == REPLICAS_PENDING or is_elsewhere):
@@ -142,11 +158,27 @@ class _Operation:
             raise ValueError(f"node={node!r} is not one of the client's nodes")
         return matching[:1]
 
+    def _is_suggested(self, server: Server) -> bool:
+        return request_ids.suggests_address(self._given_id, server.address.target)
+
     def _first_server(self) -> Server:
-        for server in self._servers:
-            if request_ids.suggests_address(self._given_id, server.address.target):
-                return server
-        return self._next_server()
+        return next(filter(self._is_suggested, self._servers), None) or self._next_server()
+
+    def _note_pair(self) -> None:
+        self._is_at_pair = self._knows_shape = True
+        self._servers = self._connection.servers
+        self._counts_at = ""
+
+    def _ask_others_for_shape(self, failed: Server) -> None:
+        """For an increment with the caller's id, whose only server has failed."""
+        for server in self._connection.servers:
+            if server is failed or self._knows_shape:
+                continue
+            with contextlib.suppress(Failure), server.linked() as link:
+                link.identify(min(_SHAPE_TIMEOUT_S, self._remaining_s() / 2))
+                self._knows_shape = True
+                if link.is_pair:
+                    self._note_pair()
 
     def _next_server(self) -> Server:
         """Takes turns. Within a turn, the working servers come first, in order of preference."""
@@ -159,6 +191,8 @@ class _Operation:
         started_at = time.monotonic()
         with server.linked() as link:
             self._check(server, link)
+            if link.is_pair:
+                self._note_pair()
             if self._counts_at not in ("", link.node_id):
                 raise OtherNode(self._counts_at)
             if self._new_id is not None and not self._may_be_done_at:
@@ -172,7 +206,7 @@ class _Operation:
             try:
                 response = self._send(server, link, min(limit_s, self._remaining_s()))
             except Failure as failure:
-                if self._kind == Kind.INCREMENT and failure.may_have_had_effect:
+                if self._kind == Kind.INCREMENT and failure.may_have_had_effect and not self._is_at_pair:
                     self._counts_at = node_id
                 raise
         server.on_success(started_at)
@@ -189,8 +223,8 @@ class _Operation:
             timeout_s = min(timeout_s, self._connection.timeout_s / 2)  # Leaves time for another server.
         recently = time.monotonic() - _ANSWER_AGE_MAX_S
         try:
-            if self._kind == Kind.INCREMENT:
-                if link.identified_at < recently:
+            if self._kind == Kind.INCREMENT or (self._kind == Kind.CONDITION and self._request.retry):
+                if link.identified_at < recently or link.is_pair is None:
                     link.identify(timeout_s)
             elif self._kind in (Kind.WATCH, Kind.REWATCH, Kind.FUNCTION):
                 if link.answered_at < recently:
@@ -220,10 +254,18 @@ class _Operation:
         self._round.add(server)
         if failure.server_clock is not None:
             self._connection.observe(failure.server_clock.counter)
+        if failure.is_from_pair:
+            self._note_pair()
+        if self._marks_retries and failure.may_have_had_effect:
+            self._request.retry = True
+        self._may_run_late |= failure.was_sent and failure.code == Code.DEADLINE_EXCEEDED
         is_pinned_node = self._counts_at and failure.was_sent
         if self._has_effect and (failure.may_have_had_effect or is_pinned_node):
             self._may_be_done_at.add(server)
-        if failure.depends_on_data:
+        if failure.depends_on_data and self._is_at_pair:
+            if not self._may_run_late:
+                self._may_be_done_at.clear()
+        elif failure.depends_on_data:
             self._may_be_done_at -= set(self._servers) if self._kind == Kind.INCREMENT else {server}
         is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()
         if not is_only_slow:
@@ -235,6 +277,8 @@ class _Operation:
             return True
         if self._kind == Kind.FUNCTION:
             return server in self._may_be_done_at and failure.was_sent
+        if self._is_at_pair:
+            return False
         self._has_stayed = self._has_effect and failure.may_have_had_effect and not self._has_stayed
         return self._has_stayed
 
@@ -242,7 +286,8 @@ class _Operation:
         """Waits until the next attempt, which goes to `server`, is due. Returns False if there is none."""
         if self._connection.is_closed or not self._remaining_s():
             return False
-        if self._kind == Kind.INCREMENT and failure.may_have_had_effect and failure.is_proxy_fault:
+        may_count_twice = self._kind == Kind.INCREMENT and failure.may_have_had_effect and not self._is_at_pair
+        if may_count_twice and failure.is_proxy_fault:
             return False
         if isinstance(failure, Interruption) or (failure.concerns_only_this_server and server not in self._round):
             return True

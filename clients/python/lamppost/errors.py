@@ -29,7 +29,8 @@ class ConditionFailed(NotDone):
 class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
     function then starts at most once. A node that already has the write does not apply it again, but another may. An
-    increment counts once, because its retry goes only to the node that may have it.
+    increment counts once, because its retry goes only to the node that may have it. At a pair, a retry may go to either
+    node; see "Retries" in docs/clients.md.
 
     With a reason such as CONDITION_FAILED or WRONG_TYPE, one node may have applied the write, and another node has then
     rejected the retry. Read the key to find out."""

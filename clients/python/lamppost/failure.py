@@ -20,7 +20,9 @@ REPLICAS_PENDING = "REPLICAS_PENDING"
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
 # These reasons concern one server, so that another one can help at once.
-_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "FILLING", "NOT_A_MEMBER")
+_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "FILLING", "NOT_A_MEMBER", "NO_PRIMARY")
+# Only a node of a pair gives these reasons.
+_FROM_PAIR = ("NO_PRIMARY", "PRIMARY_LOST", "OUTCOME_UNKNOWN")
 # A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those
 # in _REASONS_WITH_EFFECT.
 _REJECTED = (
@@ -34,7 +36,7 @@ _REJECTED = (
     Code.UNAUTHENTICATED,
     Code.UNIMPLEMENTED,
 )
-_REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
+_REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED", "PRIMARY_LOST", "OUTCOME_UNKNOWN")
 # A node gives these reasons only for a request id that it does not know.
 _NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
 # These reasons depend on the data of the answering node. Another node may have accepted the same write.
@@ -95,6 +97,10 @@ class Failure(Exception):
     @property
     def concerns_only_this_server(self) -> bool:
         return not self.was_sent or self.reason in _ONLY_HERE
+
+    @property
+    def is_from_pair(self) -> bool:
+        return self.reason in _FROM_PAIR
 
     @property
     def may_have_had_effect(self) -> bool:

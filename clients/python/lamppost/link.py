@@ -70,6 +70,7 @@ class Link:
         self.answered_at = -math.inf  # When anything has last answered, by time.monotonic.
         self.identified_at = -math.inf  # When a server has last given its id.
         self.node_id = ""
+        self.is_pair: Optional[bool] = None  # None until identify has got an answer.
 
     def acquire(self) -> None:
         with GUARD.lock:
@@ -143,12 +144,13 @@ class Link:
         return is_ready
 
     def identify(self, timeout_s: float) -> None:
-        """Updates node_id. REQUIRES: the address is that of a node."""
+        """Updates node_id and is_pair. REQUIRES: the address is that of a node."""
         try:
-            self.call(_KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s)
+            self.is_pair = self.call(_KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s).HasField("pair")
         except Failure as failure:
             if failure.server_clock is None:  # A caller without the role read learns the id from the rejection.
                 raise
+            self.is_pair = False
 
     def await_session(self, session: types_pb2.Session, timeout_s: float) -> None:
         """Raises Failure if the node does not catch up with the session in time. REQUIRES: as for identify."""

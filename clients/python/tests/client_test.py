@@ -1,6 +1,7 @@
 """Tests the Python client with real servers. Some of them are killed, and connections are cut."""
 
 import collections
+import concurrent.futures
 import logging
 import math
 import random
@@ -12,8 +13,9 @@ import uuid
 import grpc
 
 import lamppost
+from lamppost import request_ids
 from servers import ServerTest
-from tests.support.nodes import PROGRAMS, FunctionServer, Node, reserve_port, temporary_folder, wait_for
+from tests.support.nodes import PROGRAMS, FunctionServer, Node, cluster, reserve_port, temporary_folder, wait_for
 
 HOUR_S = 3600
 THREADS = 8
@@ -384,6 +386,53 @@ class StoreTest(ServerTest):
         self.assertRaises(ValueError, self.client.increment, "x", request_id="order-17", node="127.0.0.1:1")
         with self.assertRaises(lamppost.NotDone):
             self.client.increment("ready", request_id="not-a-number")
+
+
+class PairTest(ServerTest):
+    def start_pair(self, *options):
+        """Returns the primary and its replica."""
+        nodes = [self.behind_proxy(node) for node in self.enterContext(cluster("AB", "--pair", *options))]
+
+        def is_protected(node):
+            pair = node.json("status")["pair"]
+            return len(pair["in_sync"]) == 2 and not (pair.get("witness") or {}).get("problem")
+
+        wait_for("the pair to be in sync", lambda: all(map(is_protected, nodes)))
+        return nodes if nodes[0].json("status")["pair"]["primary"] == "A" else nodes[::-1]
+
+    def test_returns_the_first_result_from_the_other_node(self):
+        witness = self.enterContext(Node("W")).start()
+        primary, replica = self.start_pair("--witness", witness.address)
+        writes = {
+            "visits": lambda client: client.increment("visits", 5),
+            "orders": lambda client: client.increment("orders", 5, request_id="order-17"),
+            "lock": lambda client: client.put("lock", "mine", condition=lamppost.If.ABSENT),
+            "cart": lambda client: client.update_map("cart", increment={"a": 1, "b": 1}),
+        }
+        reader = self.connect(replica)
+        with concurrent.futures.ThreadPoolExecutor(len(writes)) as pool:
+            results = {}
+            for key, write in writes.items():
+                proxy = self.behind_proxy(primary)
+                proxy.loses_responses_after = key.encode()
+                results[key] = pool.submit(write, self.connect(proxy, replica))
+            wait_for("the first attempts", lambda: all(reader.get(key) for key in writes))
+            primary.kill()
+        self.assertEqual([results[key].result() for key in ("visits", "orders", "cart")], [5, 5, (2, 0)])
+        self.assertEqual(results["lock"].result(), reader.entry("lock").version)
+        self.assertEqual([reader.get(key) for key in ("visits", "orders", "cart")], ["5", "5", {"a": "1", "b": "1"}])
+
+    def test_without_a_witness_a_retry_waits_until_both_nodes_are_in_sync(self):
+        primary, replica = self.start_pair()
+        primary.kill()
+        client = self.connect(primary, replica)
+        self.assertEqual(client.increment("x"), 1)
+        earlier_id = request_ids.NewId().for_increment("A")
+        with self.assertRaises(lamppost.OutcomeUnknown) as caught:
+            self.connect(replica, timeout_s=3).increment("x", request_id=earlier_id)
+        self.assertEqual(caught.exception.reason, "OUTCOME_UNKNOWN")
+        primary.start()
+        self.assertEqual(client.increment("x", request_id=earlier_id), 2)
 
 
 class FunctionsTest(ServerTest):
