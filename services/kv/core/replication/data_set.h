@@ -74,6 +74,7 @@ class DataSet {
   const VersionVector& version_vector() const { return state_.version_vector; }
   const VersionVector& gc_watermark() const { return state_.gc_watermark; }
   bool HasUnconfirmed() const { return !undo_log_.empty(); }
+  uint64_t FirstUnconfirmed() const { return undo_log_.FirstCounter(); }
   bool IsUndoing() const { return undo_log_.IsUndoing(); }
   // The part of the version vector that is on stable storage, now or when the output of this group leaves.
   const VersionVector& durable() const { return durable_; }

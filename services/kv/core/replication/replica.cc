@@ -608,6 +608,7 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
     data_.requests()->ForgetOwnFrom(std::max(kept_counter + 1, data_.undo_log()->FirstCounter()),
                                     &group_.output.batch);
   }
+  ++undos_;
   sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
   ledger_.BeginUndo();
   ContinueUndo();

@@ -144,6 +144,8 @@ class Replica {
   uint64_t last_undoable_counter() const { return writer_.last_undoable_counter(); }
   // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
   bool HasUnconfirmed() const { return data_.HasUnconfirmed(); }
+  // The counter of the first such write, or UINT64_MAX.
+  uint64_t FirstUnconfirmed() const { return data_.FirstUnconfirmed(); }
   // For a primary: see Sender for what its followers get. REQUIRES: peer < peers().size().
   void SetFollowerState(PeerIndex peer, FollowerState state) {
     members_.mutable_peer(peer)->set_follower_state(state);
@@ -183,6 +185,8 @@ class Replica {
   // A large undo continues in the next groups, also after a restart. The node may have half of a transaction
   // meanwhile. So it counts as filling, rejects all writes, and exchanges none with its peers.
   bool IsUndoing() const { return data_.IsUndoing(); }
+  // The number of undos that this process has begun.
+  uint64_t undos() const { return undos_; }
 
   // Adds trace events to the outputs. The node behaves the same and issues the same counters either way.
   void StartTrace() { node_.tracer()->Start(); }
@@ -340,6 +344,7 @@ class Replica {
   bool is_disk_short_ = false;
   uint64_t pruning_due_ms_ = 0;
   uint64_t merges_ = 0;
+  uint64_t undos_ = 0;
   uint64_t furthest_frame_ = 0;
   uint64_t floors_due_ms_ = 0;
 };

@@ -1,6 +1,8 @@
 #include "services/kv/server/admin/snapshot_calls.h"
 
 #include <algorithm>
+#include <memory>
+#include <optional>
 #include <set>
 #include <utility>
 #include <vector>
@@ -38,10 +40,24 @@ absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
                             1000);
 }
 
+// Whether the node's unconfirmed writes will be confirmed or undone without the help of an operator or of an
+// absent node. A primary that can do neither stops executing.
+bool IsSettling(const Replica& replica, const Route& route) {
+  if (replica.IsUndoing()) return replica.NextTimeoutMs() == 0;
+  return route.kind != Route::Kind::kWait && route.kind != Route::Kind::kRefuse;
+}
+
+absl::Status CannotConfirm() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kNoPrimary,
+                            "the node saves no snapshot: it has unconfirmed writes that may still be undone; "
+                            "save the snapshot at the other node, or follow 'lamppost health'",
+                            1000);
+}
+
 }  // namespace
 
-// One Snapshot call. It checks the request, waits for the session, takes the snapshot, and sends one message
-// after the other. Each step starts when the previous step has ended, so only Poll runs concurrently with
+// One Snapshot call. It checks the request, waits for the session, takes the snapshot, waits until its writes
+// are confirmed, and sends one message after the other. Each step starts when the previous step has ended, so only Poll runs concurrently with
 // them. A call whose caller has gone ends at its next message.
 class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
  public:
@@ -65,6 +81,15 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
         [this] { AwaitSession(); }, [this](const absl::Status& status) { Fail(status); });
   }
 
+  // Runs the next step between two groups of the driver.
+  void PostStep() {
+    auto call = std::make_shared<QueuedCall>(this);
+    node_context_->driver()->PostBetweenGroups(
+        [call](Replica* replica) { std::exchange(call->stream, nullptr)->Step(*replica); });
+  }
+
+  void Fail(const absl::Status& status) { lifecycle_.Close(status); }
+
   void OnSendInitialMetadataDone(bool ok) override {
     if (!ok) return Fail(absl::CancelledError("the caller has gone"));
     // Flushes first. Otherwise the snapshot could contain writes that a power failure removes from this node,
@@ -83,6 +108,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
       absl::MutexLock lock(&mutex_);
       writer_.reset();
     }
+    taken_.reset();
     calls_->Remove(this);
     delete this;
   }
@@ -122,32 +148,53 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     SnapshotStream* stream;
   };
 
+  // A snapshot whose writes may not be confirmed yet.
+  struct Taken {
+    std::unique_ptr<SnapshotWriter> writer;
+    uint64_t last_counter;  // Later writes of the node have greater ones.
+    uint64_t undos;         // As in Replica.
+  };
+
   void AwaitSession() {
     if (!session_.ok()) return Fail(session_.status());
     const absl::Time deadline =
         std::min(absl::FromChrono(context_->deadline()), absl::Now() + kStreamSessionWaitMax);
     node_context_->sessions()->Wait(
         *session_, deadline, [this] { return context_->IsCancelled(); },
-        [this](const absl::Status& status) {
-          if (!status.ok()) return Fail(status);
-          auto call = std::make_shared<QueuedCall>(this);
-          node_context_->driver()->PostBetweenGroups(
-              [call](Replica* replica) { std::exchange(call->stream, nullptr)->TakeSnapshot(*replica); });
-        });
+        [this](const absl::Status& status) { status.ok() ? PostStep() : Fail(status); });
   }
 
-  // Takes the snapshot on the driver's thread. gRPC's threads do the rest.
-  void TakeSnapshot(const Replica& replica) {
-    if (absl::Status status = CheckWorthSaving(replica, node_context_->driver()->state()); !status.ok())
-      return Fail(status);
+  // Runs on the driver's thread until the call has a confirmed snapshot. gRPC's threads do the rest.
+  void Step(const Replica& replica) {
+    if (taken_ && taken_->undos != replica.undos()) taken_.reset();
+    if (!taken_ && !replica.IsUndoing()) {
+      if (absl::Status status = CheckWorthSaving(replica, node_context_->driver()->state()); !status.ok())
+        return Fail(status);
+      taken_ = Take(replica);
+    }
+    if (taken_ && taken_->last_counter < replica.FirstUnconfirmed()) return BeginSending();
+    if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
+    const absl::Time now = absl::Now();
+    if (!refusal_due_ || IsSettling(replica, node_context_->driver()->route().route()))
+      refusal_due_ = now + kStreamSessionWaitMax;
+    if (now >= *refusal_due_) return Fail(CannotConfirm());
+    if (!calls_->Postpone(this)) Fail(ShuttingDown());
+  }
+
+  Taken Take(const Replica& replica) const {
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
     header.node_id = replica.me().node_id;
     header.created_unix_ms = UnixMs();
     header.state = replica.state();
+    return {std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot()),
+            replica.version_vector().Max(), replica.undos()};
+  }
+
+  void BeginSending() {
     {
       absl::MutexLock lock(&mutex_);
-      writer_ = std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot());
+      writer_ = std::move(taken_->writer);
       begun_ms_ = MonotonicMs();
       last_message_ms_ = begun_ms_;
     }
@@ -182,16 +229,16 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     StartWrite(&message_);
   }
 
-  void Fail(const absl::Status& status) { lifecycle_.Close(status); }
-
   SnapshotCalls* const calls_;
   NodeContext* const node_context_;
   grpc::CallbackServerContext* const context_;
   v1::SnapshotRequest request_;
   absl::StatusOr<VersionVector> session_;
   security::StreamAuthorizer authorizer_;
+  std::optional<Taken> taken_;
+  std::optional<absl::Time> refusal_due_;  // Early enough for a client to get the reason.
   absl::Mutex mutex_;
-  uint64_t begun_ms_ ABSL_GUARDED_BY(mutex_) = 0;         // When the snapshot was taken. 0: not yet.
+  uint64_t begun_ms_ ABSL_GUARDED_BY(mutex_) = 0;         // When the sending began. 0: not yet.
   uint64_t last_message_ms_ ABSL_GUARDED_BY(mutex_) = 0;  // When the latest message was started.
   uint64_t released_ms_ ABSL_GUARDED_BY(mutex_) = 0;      // When a stalled snapshot was released. 0: not yet.
   uint64_t sent_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -227,18 +274,32 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* SnapshotCalls::Start(grpc::CallbackS
 
 void SnapshotCalls::Poll(uint64_t now_ms) {
   std::vector<SnapshotStream*> stalled;
+  std::vector<SnapshotStream*> postponed;
   {
     absl::MutexLock lock(&mutex_);
+    postponed.swap(postponed_);
     for (SnapshotStream* stream : streams_) {
       if (stream->ReleaseIfStalled(now_ms)) stalled.push_back(stream);
     }
   }
   for (SnapshotStream* stream : stalled) stream->Cancel();
+  for (SnapshotStream* stream : postponed) stream->PostStep();
 }
 
 void SnapshotCalls::Drain() {
+  std::vector<SnapshotStream*> postponed;
+  {
+    absl::MutexLock lock(&mutex_);
+    draining_ = true;
+    postponed.swap(postponed_);
+  }
+  for (SnapshotStream* stream : postponed) stream->Fail(ShuttingDown());
+}
+
+bool SnapshotCalls::Postpone(SnapshotStream* stream) {
   absl::MutexLock lock(&mutex_);
-  draining_ = true;
+  if (!draining_) postponed_.push_back(stream);
+  return !draining_;
 }
 
 void SnapshotCalls::AwaitEnd() {

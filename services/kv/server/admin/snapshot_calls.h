@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <string>
+#include <vector>
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/synchronization/mutex.h"
@@ -35,6 +36,10 @@ struct SnapshotCallsOptions {
 // exactly. gRPC's threads then read the snapshot message by message, each after the previous message has been
 // sent, so a slow reader costs no memory.
 //
+// The first message waits until the snapshot's writes have left the node's undo log. Later writes do not
+// delay it. After an undo, the call takes a new snapshot. The writes of the peer need no wait, because a node
+// undoes no write that its peer has stored.
+//
 // Thread-safe.
 class SnapshotCalls {
  public:
@@ -49,7 +54,8 @@ class SnapshotCalls {
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Start(grpc::CallbackServerContext* context,
                                                     const grpc::ByteBuffer* request);
 
-  // Ends stalled calls. Call it periodically. Does not block.
+  // Continues the calls that wait for a confirmation, and ends stalled ones. Call it periodically. Does not
+  // block.
   void Poll(uint64_t now_ms);
   // Rejects new calls, and ends each running one with its next message.
   void Drain();
@@ -58,6 +64,8 @@ class SnapshotCalls {
 
  private:
   friend class SnapshotStream;
+  // Lets the next Poll continue the call. Returns false after Drain.
+  bool Postpone(SnapshotStream* stream);
   void Remove(SnapshotStream* stream);
   bool IsDraining() const;
 
@@ -66,6 +74,7 @@ class SnapshotCalls {
   Storage* const storage_;
   mutable absl::Mutex mutex_;
   absl::flat_hash_set<SnapshotStream*> streams_ ABSL_GUARDED_BY(mutex_);
+  std::vector<SnapshotStream*> postponed_ ABSL_GUARDED_BY(mutex_);
   bool draining_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
