@@ -52,6 +52,7 @@ struct Gap {
   std::string first_key;
   std::string last_key = "\xff";
   uint64_t last_sequence = UINT64_MAX;
+  bool repeats_other_files = false;  // Its table is not in the MANIFEST, whose own damage has another gap.
 };
 
 // Returns the uncompressed block, or any other bytes if `in` begins with none. The safe functions of LZ4 need
@@ -120,7 +121,7 @@ void VisitTable(absl::string_view bytes, Gap unread, RawVisitor visit, std::vect
   while (!bytes.empty() && unread.first_key <= unread.last_key) {
     const size_t size = VisitBlock(bytes, [&](const RawEntry& entry) {
       if (std::exchange(has_skipped, false))
-        gaps->push_back({unread.first_key, entry.key, unread.last_sequence});
+        gaps->push_back({unread.first_key, entry.key, unread.last_sequence, unread.repeats_other_files});
       unread.first_key = entry.key + '\0';
       visit(entry);
     });
@@ -197,6 +198,7 @@ absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory
     // Earlier unlisted tables were replaced. Later ones repeat other files, unless the MANIFEST is damaged.
     const bool is_later = path.extension() == ".sst" && NumberOf(path) > last_number;
     if (is_later || path.extension() == ".log") files[path].last_sequence = 0;
+    if (is_later) files[path].repeats_other_files = true;
     if (path.extension() != ".log" || NumberOf(path) < end.log_number) continue;
     has_log |= NumberOf(path) > end.log_number || fs::file_size(path, error) >= end.bytes;
   }
@@ -221,6 +223,16 @@ void KeepFilesWith(absl::string_view first_key, absl::string_view last_key, std:
   std::erase_if(*files, [&](const auto& file) {
     return file.second.last_key < first_key || last_key < file.second.first_key;
   });
+}
+
+void AppendGapsOf(char space, const std::vector<Gap>& gaps, std::vector<UnreadableKeys>* unreadable) {
+  const std::string start(1, space);
+  const std::string end(1, static_cast<char>(space + 1));
+  for (const Gap& gap : gaps) {
+    if (gap.last_key < start || gap.first_key >= end || gap.repeats_other_files) continue;
+    unreadable->push_back({std::max(gap.first_key, start).substr(1),
+                           gap.last_key < end ? std::make_optional(gap.last_key.substr(1)) : std::nullopt});
+  }
 }
 
 // Finds the first sequence number of the write-ahead logs, and replays nothing.
@@ -268,7 +280,8 @@ bool HasTruncatedManifest(const std::string& directory) {
 // Reads the files three times: for the wanted keys, for their latest sequence numbers, and for their values.
 absl::Status ReadDamagedSpace(const std::string& directory, Space space,
                               absl::FunctionRef<bool(absl::string_view key, absl::string_view value)> wants,
-                              absl::FunctionRef<void(const ReadableEntry&)> visit, Pace* pace) {
+                              absl::FunctionRef<void(const ReadableEntry&)> visit, Pace* pace,
+                              std::vector<UnreadableKeys>* unreadable) {
   std::vector<Gap> gaps;
   absl::StatusOr<std::map<fs::path, Gap>> files = ListStoreFiles(directory, &gaps);
   if (!files.ok()) return files.status();
@@ -280,6 +293,7 @@ absl::Status ReadDamagedSpace(const std::string& directory, Space space,
       latest.try_emplace(entry.key, 0);
   };
   absl::Status status = VisitFiles(*files, find_wanted, &gaps, pace);
+  if (unreadable != nullptr) AppendGapsOf(letter, gaps, unreadable);
   if (!status.ok() || latest.empty()) return status;
 
   const auto [first, last] = std::minmax_element(latest.begin(), latest.end());
@@ -303,14 +317,15 @@ absl::Status ReadDamagedSpace(const std::string& directory, Space space,
 }
 
 absl::Status ReadDamagedStore(const std::string& directory,
-                              absl::FunctionRef<void(const ReadableEntry&)> visit) {
+                              absl::FunctionRef<void(const ReadableEntry&)> visit,
+                              std::vector<UnreadableKeys>* unreadable) {
   std::vector<Gap> gaps;
   const absl::StatusOr<std::map<fs::path, Gap>> files = ListStoreFiles(directory, &gaps);
   if (files.ok() && files->empty()) return CannotRead(directory, "it contains no store");
   Pace pace(0);
   const auto wants = [](absl::string_view, absl::string_view) { return true; };
   const absl::Status status = ReadDamagedSpace(directory, Space::kMeta, wants, visit, &pace);
-  return status.ok() ? ReadDamagedSpace(directory, Space::kData, wants, visit, &pace) : status;
+  return status.ok() ? ReadDamagedSpace(directory, Space::kData, wants, visit, &pace, unreadable) : status;
 }
 
 }  // namespace lamppost::kv

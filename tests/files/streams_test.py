@@ -59,16 +59,6 @@ class StreamsTest(unittest.TestCase):
             self.assertEqual(json.loads(result.stderr)["keys"], 1)
         self.run_words("load -", result.stdout[:-2], exit_code=3)
 
-    def test_rescue_keeps_doubtful_lines_out_of_stdout(self):
-        other = self.enterContext(Node("B"))
-        start(other)
-        other.cli("put", "x", "elsewhere")
-        self.node.cli("put", "y", 20)
-        self.node.stop()
-        result = self.run_words(f"--node {other.address} rescue data -")
-        self.assertEqual(json.loads(result.stdout)["key"], "y")
-        self.assertEqual(json.loads(result.stderr.splitlines()[0])["key"], "x")
-
     def test_a_file_that_stdout_does_not_take_is_a_failure(self):
         reader, writer = os.pipe()
         os.close(reader)
@@ -99,7 +89,7 @@ class StreamsTest(unittest.TestCase):
 
     def test_explains_where_a_stream_cannot_work(self):
         for words in ["get x --session -", "watch --session -", "snapshot restore file --data-dir - --id A",
-                      "rescue - file", "tls init - user/ops=admin", "secret user - a read", "scenario A --draw -"]:
+                      "rescue -", "tls init - user/ops=admin", "secret user - a read", "scenario A --draw -"]:
             self.assertIn(b"cannot be -", self.run_words(words, exit_code=2).stderr)
         for words in "--token-file - load -", "--token-file - put x -", "map put m a - b @-", "call echo a=@- b=@-":
             self.assertIn(b"only one argument", self.run_words(words, exit_code=2).stderr)

@@ -413,13 +413,16 @@ class RescueTest : public ::testing::TestWithParam<std::string> {
   absl::Status WaitHealth(kv::v1::Health health) {
     return WaitFor("A's health", kPatience, [&] { return a_->client()->Status()->health() == health; });
   }
-  void Rescue() {
-    for (const char* suffix : {"", ".doubtful"}) fs::remove(dump_ + suffix);
-    ASSERT_OK(WaitHealth(kv::v1::HEALTH_IN_SYNC));
-    Do(a_, {"rescue", a_->data_directory() + "/damaged-1", dump_});
+  // Returns the summary.
+  std::string Rescue() {
+    EXPECT_OK(WaitHealth(kv::v1::HEALTH_IN_SYNC));
+    const Finished finished = RunLamppostAt(a_->address(), {"rescue", a_->data_directory() + "/damaged-1"});
+    EXPECT_EQ(finished.exit_code, 0) << finished.err;
+    EXPECT_OK(cluster_->WaitConverged());
+    return finished.out;
   }
-  std::string RefusalOfRescue(const std::string& folder, const std::string& file) {
-    const Finished finished = RunLamppostAt(a_->address(), {"rescue", a_->data_directory() + folder, file});
+  std::string RefusalOfRescue(Node* node, const std::string& folder) {
+    const Finished finished = RunLamppostAt(node->address(), {"rescue", a_->data_directory() + folder});
     return finished.exit_code == 0 ? "" : finished.err;
   }
   void ExpectNoneEmptied() {
@@ -458,29 +461,28 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
   EXPECT_EQ(a_->client()->Everything()->size(), 1000u);
   EXPECT_NE(a_->client()->Status()->incarnation(), incarnation);
   for (const std::string& text : {a_->Log(), RunLamppostAt(a_->address(), {"status"}).out})
-    EXPECT_THAT(text, HasSubstr("/damaged-1 rescued.jsonl"));
-  Rescue();
-  EXPECT_THAT(ReadFile(dump_), HasSubstr("expires_at"));
-  EXPECT_THAT(ReadFile(dump_), Not(HasSubstr(ValueOf(0))));
-  Do(a_, {"load", dump_});
-  Do(a_, {"write", dump_ + ".doubtful"});
-  ASSERT_OK(cluster_->WaitConverged());
-  EXPECT_EQ(b_->client()->Text("a: in the damaged table").has_value(), GetParam() != "deleted");
-  EXPECT_THAT(ReadFile(dump_), HasSubstr(R"("elements":[["in","another table"]])"));
-  EXPECT_EQ(absl::StrContains(ReadFile(dump_), "damaged table"), GetParam() != "deleted");
-  EXPECT_EQ(b_->client()->Text("k000001"), "in the log");
-  EXPECT_FALSE(b_->client()->Get("k000002")->found());
-  Rescue();
-  EXPECT_EQ(ReadFile(dump_), "");
-
-  EXPECT_THAT(RefusalOfRescue("/damaged-1", dump_), HasSubstr("name a new file"));
-  EXPECT_THAT(RefusalOfRescue("", dump_ + "2"), HasSubstr("/damaged-1"));
-  b_->Kill();  // It may have later writes of the rescued keys.
+    EXPECT_THAT(text, HasSubstr(absl::StrCat("rescue ", a_->data_directory(), "/damaged-1")));
+  EXPECT_THAT(RefusalOfRescue(a_, ""), HasSubstr("/damaged-1"));
+  b_->Kill();  // It may have writes that are unreadable in the store.
   ASSERT_OK(WaitHealth(kv::v1::HEALTH_UNREACHABLE));
-  EXPECT_THAT(RefusalOfRescue("/damaged-1", dump_ + "2"), HasSubstr("not in sync"));
+  EXPECT_THAT(RefusalOfRescue(a_, "/damaged-1"), HasSubstr("not in sync"));
+  ASSERT_OK(b_->Start());
+
+  EXPECT_THAT(Rescue(), HasSubstr("unreadable"));
+  EXPECT_EQ(b_->client()->Text("a: in the damaged table").has_value(), GetParam() != "deleted");
+  EXPECT_EQ(RunLamppostAt(b_->address(), {"map", "get", "map", "in"}).out, "another table\n");
+  EXPECT_EQ(b_->client()->Text("k000001"), "in the log");
+  EXPECT_TRUE(b_->client()->Get("k000001")->has_expires_at());
+  EXPECT_FALSE(b_->client()->Get("k000002")->found());
+  EXPECT_EQ(b_->client()->Text("k000500"), ValueOf(0)) << "the peer keeps the keys of the damaged block";
+
+  Do(b_, {"del", "k000001"});
+  ASSERT_OK(cluster_->WaitConverged());
+  EXPECT_THAT(Rescue(), HasSubstr("rescued 0 "));
+  EXPECT_FALSE(b_->client()->Get("k000001")->found());
 }
 
-TEST_P(RescueTest, DumpRevivesNoKeyAndOverwritesNoLaterValue) {
+TEST_P(RescueTest, OverwritesNoLaterWriteAndNamesTheKeysInDoubt) {
   b_->Kill();
   Do(a_, {"put", "tombstone is lost", "old"});
   WriteTable(a_);
@@ -493,21 +495,15 @@ TEST_P(RescueTest, DumpRevivesNoKeyAndOverwritesNoLaterValue) {
   a_->Kill();
   Harm(a_, "target");
   ASSERT_NO_FATAL_FAILURE(Recover());
-  Rescue();
-  EXPECT_THAT(ReadFile(dump_), Not(HasSubstr("tombstone is lost")));
-  Do(b_, {"put", "rewritten", "new"});
-  EXPECT_THAT(RunLamppostAt(b_->address(), {"load", dump_}).err, HasSubstr("condition does not hold"));
-
-  for (const char* key : {"deleted", "k000002"}) Do(b_, {"del", key});
-  ASSERT_OK(cluster_->WaitConverged());
-  ASSERT_OK(WaitFor("the collection", kPatience, [&] { return a_->client()->Status()->tombstones() == 0; }));
-  auto expected = a_->client()->Everything().value();
-  expected["k000001"] = "old";
-  Rescue();
-  Do(a_, {"load", dump_});
-  EXPECT_TRUE(a_->client()->Everything().value() == expected) << ReadFile(dump_);
+  // The clock has to pass that of the damaged store.
+  for (int i = 0; i < 100; ++i) ASSERT_OK(a_->client()->Put("rewritten", "new").status());
+  Do(a_, {"del", "deleted"});
+  const std::string summary = Rescue();
+  EXPECT_EQ(b_->client()->Text("k000001"), "old");
+  EXPECT_EQ(b_->client()->Text("rewritten"), "new");
+  EXPECT_FALSE(b_->client()->Get("deleted")->found());
   for (const char* key : {"deleted", "rewritten", "tombstone is lost"})
-    EXPECT_THAT(ReadFile(dump_ + ".doubtful"), HasSubstr(key));
+    EXPECT_THAT(summary, HasSubstr(absl::StrCat("  ", key, "\n")));
 }
 
 TEST_P(RescueTest, NoNodeEmptiesItselfIfBothAreDamaged) {

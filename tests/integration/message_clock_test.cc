@@ -112,12 +112,13 @@ class MessageClockTest : public ::testing::Test {
     (void)stub->Vouch(&context, request, &response);
   }
   // The commands would notice by themselves that there is no such node.
-  void RemoveAndHandOver() {
+  void NameUnknownNodes() {
     client::ClientOptions options;
     options.nodes = *ParseAddresses(to_a_.address());
     client::AdminClient admin(options);
     EXPECT_FALSE(admin.RemoveMember("Z", client::Force::kNo).ok());
     EXPECT_FALSE(admin.HandOver("Z").ok());
+    EXPECT_FALSE(admin.Rescue({}).ok());
   }
   std::vector<CallRecorder::Message> Recorded() const {
     std::vector<CallRecorder::Message> all;
@@ -181,7 +182,7 @@ TEST_F(MessageClockTest, IsInEveryMessageOfEveryMethod) {
   RunUntilAnswered("watch", "/Watch");
   RunUntilAnswered("trace", "/Trace");
   Vouch();
-  RemoveAndHandOver();
+  NameUnknownNodes();
   ASSERT_OK(b_.Stop().status());  // Ends a link with an error.
 
   std::set<std::string> requested, answered, without_clock;

@@ -103,7 +103,6 @@ constexpr Description kAll[] = {
      "A write does not wait for the requested number of replicas."},
     {Mutation::kPartialSyncKept, Part::kStore, "partial-sync-kept",
      "Partially synced versions are never relayed."},
-    {Mutation::kRescueRevives, Part::kStore, "rescue-revives", "A rescue ignores collected tombstones."},
     {Mutation::kCatchUpNotReconsidered, Part::kStore, "catch-up-not-reconsidered",
      "A queued catch-up stays an ordinary one although the GC watermark has risen."},
     {Mutation::kFullSyncHalfway, Part::kStore, "full-sync-halfway",

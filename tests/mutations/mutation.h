@@ -69,7 +69,6 @@ enum class Mutation {
   kReplicasNotDurable,
   kReplicasIgnored,
   kPartialSyncKept,
-  kRescueRevives,
   kCatchUpNotReconsidered,
   kFullSyncHalfway,
   kLoserNotRecorded,

@@ -1,19 +1,12 @@
 """Tests the command line with collections of all types and sizes. The Redis port writes and checks them."""
 
 import json
-import shutil
 import subprocess
 import time
 
 from tests.redis.contents import LARGE, contents, differing_keys, fill
 from tests.redis.servers import RedisNode, ServerTest, cut_apart, heal, make_primary
 from tests.support.nodes import PROGRAMS, wait_for, wait_until_converged
-
-
-def wait_for_tombstones(node, keys):
-    """Waits until tombstones have replaced the headers of emptied collections."""
-    wait_for("tombstones", lambda: all("expired and was deleted" in node.cli("explain", key, exit_codes=(1,))
-                                       for key in keys))
 
 
 class CopyTest(ServerTest):
@@ -119,56 +112,43 @@ class RescueTest(ServerTest):
     """A's store has writes that B lacks. Each test then rescues that store at B."""
 
     def setUp(self):
-        self.a, self.b = self.start_pair()
+        self.a, self.b = self.start_pair("--tombstone-retention", "1s")
         make_primary(self.a, [self.a, self.b])
         self.at_a = self.connect(self.a)
         self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1")
         cut_apart(self.a, self.b)
         self.at_b = self.connect(self.b)
 
-    def rescue(self, emptied=()):
-        """Loads the rescued lines, and returns the doubtful ones. First waits until B has removed the emptied keys."""
-        folder = self.folder()
+    def rescue(self):
         self.a.kill()
-        shutil.copytree(self.a.data, folder / "store")
-        self.b.cli("member", "remove", "A", "--yes", "--force")
-        wait_until_converged([self.b])
-        wait_for_tombstones(self.b, emptied)
-        self.b.cli("rescue", folder / "store", folder / "lines")
-        self.b.cli("load", folder / "lines")
-        doubtful = folder / "lines.doubtful"
-        return [json.loads(line) for line in doubtful.read_text().splitlines()] if doubtful.exists() else []
+        self.b.cli("fault", "clear")
+        return self.b.json("rescue", self.a.data)
 
-    def test_adds_the_elements_that_the_node_lacks(self):
-        self.at_a.pipeline("HINCRBY hash old 2", "RPUSH list new", "EXPIREAT zset 9999999999", "XADD stream 2-0 new 1")
+    def test_carries_all_additions_and_removals(self):
+        self.at_a.pipeline("HINCRBY hash old 2", "HDEL hash removed", "RPUSH list ended", "DEL list", "RPUSH list new",
+                           "SADD set ended", "DEL set", "EXPIREAT zset 9999999999", "XADD stream 2-0 new 1",
+                           "XDEL stream 1-0")
         fill(self.at_a, large=15_000)
         expected = contents(self.at_a)
-        self.assertEqual(self.rescue(), [])
+        summary = self.rescue()
+        self.assertEqual([summary[keys] for keys in ("affected", "concurrent", "unconfirmed")], [[], [], []])
         self.assertEqual(differing_keys(contents(self.at_b), expected), [])
         self.assertEqual(self.at_b.call("EXPIRETIME", "zset"), 9999999999)
 
-    def test_offers_for_review_the_writes_to_a_collection_that_the_node_has_emptied(self):
-        self.at_a.pipeline("RPUSH list new", "SET zset string")
-        self.at_b.pipeline("LPOP list", "ZREM zset old")
-        doubtful = self.rescue(emptied=["list", "zset"])
-        self.assertEqual([(line["key"], line.get("value") or line["elements"], line["if_absent"]) for line in doubtful],
-                         [("list", ["new"], True), ("zset", "string", True)])
-
-    def test_revives_no_element_that_a_deletion_at_the_store_has_ended(self):
-        self.at_a.pipeline("RPUSH list ended", "DEL list", "RPUSH list new", "SADD set ended", "DEL set",
-                           "ZADD zset 2 ended", "SET zset string")
-        expected = contents(self.at_a)
-        self.assertEqual(self.rescue(), [])
-        self.assertEqual(contents(self.at_b), expected)
-
-    def test_revives_no_element_that_a_deletion_at_the_node_has_ended(self):
+    def test_merges_with_the_writes_of_the_node_and_names_their_keys(self):
         self.at_a.pipeline("RPUSH list ended", "ZADD zset 2 ended", "XADD stream 2-0 ended 1")
         time.sleep(0.01)  # The following writes have later timestamps.
         self.at_b.pipeline("DEL list zset stream", "RPUSH list new")
         time.sleep(0.01)
         self.at_a.pipeline("ZADD zset 3 later", "HDEL hash removed")
-        expected = contents(self.at_b)
-        doubtful = self.rescue()
+        self.assertEqual(self.rescue()["concurrent"], ["list", "stream", "zset"])
+        self.assertEqual(self.at_b.pipeline("LRANGE list 0 -1", "ZRANGE zset 0 -1", "EXISTS stream", "HKEYS hash"),
+                         [[b"new"], [b"later"], 0, [b"old"]])
+
+    def test_carries_removals_whose_tombstones_the_store_has_collected(self):
+        self.at_a.pipeline("RPUSH list new", "LPOP list", "DEL zset", "HDEL hash removed")
+        self.a.cli("member", "remove", "B", "--yes", "--force")
+        wait_for("the collection", lambda: "tombstones" not in self.a.post("lamppost.kv.v1.KvService/Status"))
+        expected = contents(self.at_a)
+        self.rescue()
         self.assertEqual(contents(self.at_b), expected)
-        self.assertEqual([(line["key"], line.get("remove") or line["elements"]) for line in doubtful],
-                         [("hash", ["removed"]), ("zset", [["later", "3"]])])

@@ -1,5 +1,5 @@
-"""A node sets its damaged store aside only if its peer has all acknowledged Redis writes. Otherwise it keeps the store,
-and names the commands that rescue them.
+"""A node sets its damaged store aside only if its peer has all acknowledged writes. Otherwise it keeps the store, and
+names the command that rescues them.
 """
 
 import concurrent.futures
@@ -72,7 +72,7 @@ def is_closed(node):
 
 
 def lines_of(path):
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    return [json.loads(line) for line in path.read_text().splitlines()]
 
 
 def truncate_log(node, text):
@@ -129,24 +129,24 @@ class DamageTest(ServerTest):
             reader.result()
         self.assertTrue(self.assert_later_writes(nodes[0]))
 
-    def run_named_commands(self, node):
-        """Stops the node, and runs the latest commands of its log. Returns the folder with their files."""
+    def run_named_command(self, node, folder=None):
+        """Stops the node, and runs the latest command of its log. Returns its summary."""
         wait_for_log(node, 'run="')  # The node first closes its ports and reads its files.
         self.assertRaises(ConnectionError, node.call, "PING")
         node.stop()
         self.assertEqual(list(node.data.glob("damaged-*")), [])
-        folder = self.folder()
-        subprocess.run(re.findall(r'run="(.*?)"', node.log())[-1], shell=True, check=True, cwd=folder,
-                       env={**os.environ, "PATH": os.path.dirname(PROGRAMS.cli)}, stdout=subprocess.DEVNULL)
-        return folder
+        return json.loads(subprocess.run(
+            re.findall(r'run="(.*?)"', node.log())[-1] + " -o json", shell=True, check=True, cwd=folder,
+            env={**os.environ, "PATH": os.path.dirname(PROGRAMS.cli)}, stdout=subprocess.PIPE).stdout)
 
     def rescue(self, node, peer):
-        """Does what the log of the node says, and applies the doubtful deletions. Returns the other doubtful lines."""
+        """Does what the log of the node says. Returns the summary of the rescue."""
         wait_for_log(node, OWES_WRITES)
-        doubtful = lines_of(self.run_named_commands(node) / "rescued.jsonl.doubtful")
-        deletions = [line for line in doubtful if line.get("event") == "delete"]
-        for line in deletions:
-            peer.cli("write", "-", stdin=json.dumps(line) + "\n")
+        summary = self.run_named_command(node)
+        self.replace(node, peer)
+        return summary
+
+    def replace(self, node, peer):
         node.cut_power()
         node.data.rename(node.folder / "moved")
         node.start()
@@ -156,7 +156,6 @@ class DamageTest(ServerTest):
             peer.cli("hand-over", "--force", "--yes", peer.id)
         wait_until_in_sync(node, peer)
         wait_until_converged([node, peer])
-        return [line for line in doubtful if line not in deletions]
 
     def assert_lost(self, node, prefix, blocks):
         values = node.call("MGET", *names(prefix))
@@ -177,7 +176,10 @@ class WithoutWitnessTest(DamageTest):
         wait_for_log(a, KEEPS_STORE)
         self.write_later(a)
         b.start()
-        self.assertEqual(self.rescue(a, b), [])
+        summary = self.rescue(a, b)
+        self.assertLessEqual({"old100", "zone"}, set(summary["affected"]))
+        self.assertLessEqual(len(summary["affected"]), 2 * VALUES_IN_A_BLOCK)
+        self.assertIn(summary["unreadable_keys"], range(3, 3 * VALUES_IN_A_BLOCK + 1))
         self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "old", blocks=0)
         self.assert_lost(a, "new", blocks=2)
@@ -193,12 +195,9 @@ class WithoutWitnessTest(DamageTest):
         start(b)
         self.assertEqual(b.call("INCRBY", "orders", 10), 11)
         a.start()
-        doubtful = {line["key"]: line for line in self.rescue(a, b)}
-        self.assertEqual((doubtful.pop("orders")["value"], a.call("GET", "orders")), ("2", b"11"))
-        a.cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in doubtful.values()))
-        wait_until_converged([a, b])
+        self.assertEqual(self.rescue(a, b)["concurrent"], ["orders"])
         self.assertEqual(self.connect(a).pipeline("GET orders", "LRANGE jobs 0 -1", "GET deleted"),
-                         [b"11", [b"b", b"c"], None])
+                         [b"12", [b"b", b"c"], None])
 
     def test_writes_count_although_the_damage_has_destroyed_the_state_that_records_them(self):
         a, b = self.start_cluster("--failover-wait", "4s")
@@ -213,7 +212,8 @@ class WithoutWitnessTest(DamageTest):
             log.unlink()
         start(b)
         a.start()
-        rescued = {line["key"] for line in self.rescue(a, b)} | {key.decode() for key in a.call("KEYS", "new*")}
+        self.assertIsNone(self.rescue(a, b)["unreadable_keys"])
+        rescued = {key.decode() for key in a.call("KEYS", "new*")}
         self.assertLessEqual(set(names("new")[:200 - VALUES_IN_A_BLOCK]), rescued)
 
     def test_a_bad_block_in_the_log_of_keys_costs_nothing_although_the_store_does_not_open(self):
@@ -229,7 +229,7 @@ class WithoutWitnessTest(DamageTest):
         a.start()
         wait_for_log(a, "cannot start")
         b.start()
-        self.assertEqual(self.rescue(a, b), [])
+        self.rescue(a, b)
         self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "new", blocks=0)
 
@@ -253,10 +253,10 @@ class WithoutWitnessTest(DamageTest):
             wait_until_in_sync(a, b)
             wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
             a.cli("rescue", "--all", a.data / "damaged-1", a.folder / "all")
-            rescued = {line["key"] for name in ("all", "all.doubtful") for line in lines_of(a.folder / name)}
+            rescued = {line["key"] for line in lines_of(a.folder / "all")}
             self.assertLessEqual({"orders", "jobs", "fill"} | (set() if is_acknowledged else {"zone"}), rescued)
         else:
-            self.assertEqual(self.rescue(a, b), [])
+            self.rescue(a, b)
         self.assertTrue(self.assert_later_writes(a))
         self.assertIn(len(a.call("HKEYS", "zone")), [0] if is_acknowledged else [0, KEYS])
 
@@ -272,7 +272,8 @@ class WithoutWitnessTest(DamageTest):
         self.write_later(a)
         b.start()
         wait_for("A to close its ports", lambda: is_closed(a))
-        folder = self.run_named_commands(a)
+        folder = self.folder()
+        self.run_named_command(a, folder)
         for node in a, b:
             node.cut_power()
             shutil.rmtree(node.data)
@@ -282,23 +283,16 @@ class WithoutWitnessTest(DamageTest):
         self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "old", blocks=1)
 
-    def test_unreadable_grpc_writes_do_not_keep_the_store(self):
-        a, b = self.start_cluster()
-        self.write_later(a)
+    def test_unreadable_grpc_writes_keep_the_store_until_they_are_rescued(self):
+        a, b = self.start_cluster("--failover-wait", "forever")
         b.stop()
         for name in names("grpc"):
             a.post("lamppost.kv.v1.KvService/Put", key=name, value={"text": value_of(name).hex()})
         stop_with_table(a)
         damage(a, value_of("grpc100").hex()[500:540].encode())
-        with self.healing(a, b):
-            a.start()
-            b.start()
-        self.assertIn("lamppost rescue", a.cli("health"))
-        self.assertEqual(a.metric("lamppost_kv_damaged_stores"), 1)
-        wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
-        a.cli("rescue", a.data / "damaged-1", a.folder / "rescued")
-        a.cli("load", a.folder / "rescued")
-        wait_until_converged([a, b])  # The load has gone to A, but B is the primary.
+        a.start()
+        b.start()
+        self.rescue(a, b)
         self.assertGreaterEqual(len(a.call("KEYS", "grpc*")), KEYS - VALUES_IN_A_BLOCK)
 
     def test_a_replica_with_a_truncated_log_replaces_its_store(self):
@@ -325,9 +319,7 @@ class WithoutWitnessTest(DamageTest):
         (b.data / "CURRENT").unlink()
         a.start()
         b.start()
-        doubtful = self.rescue(b, a)
-        a.cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in doubtful))
-        wait_until_converged([a, b])
+        self.rescue(b, a)
         self.assertTrue(self.assert_later_writes(a))
 
     def test_a_node_of_another_cluster_with_the_same_names_does_not_vouch(self):
@@ -339,7 +331,7 @@ class WithoutWitnessTest(DamageTest):
         a.start()
         wait_for_log(a, "it belongs to the cluster with the id")
 
-    def test_the_unconfirmed_writes_of_a_deposed_primary_are_doubtful(self):
+    def test_the_unconfirmed_writes_of_a_deposed_primary_are_left_out(self):
         a, b = self.start_cluster()
         self.write_later(a)
         client = self.connect(a)
@@ -353,12 +345,15 @@ class WithoutWitnessTest(DamageTest):
         with self.healing(a, b):
             a.start()
         wait_for("A to know that it is in sync", lambda: a.json("status")["health"] == "HEALTH_IN_SYNC")
-        for name, options in ("lacked", []), ("all", ["--all"]):
-            a.cli("rescue", *options, a.data / "damaged-1", a.folder / name)
-            keys, doubtful = ({line["key"] for line in lines_of(a.folder / (name + suffix))}
-                              for suffix in ("", ".doubtful"))
-            self.assertLessEqual({"jobs", "orders"}, doubtful - keys)
-            self.assertEqual("confirmed" in keys, name == "all")
+        self.assertIn("lamppost rescue", a.cli("health"))
+        self.assertEqual(a.metric("lamppost_kv_damaged_stores"), 1)
+        summary = a.json("rescue", a.data / "damaged-1")
+        self.assertEqual((summary["keys"], summary["unconfirmed"]), (0, ["jobs", "orders"]))
+        wait_until_converged([a, b])
+        self.assertTrue(self.assert_later_writes(a))
+        summary = a.json("rescue", "--all", a.data / "damaged-1", a.folder / "all")
+        self.assertLessEqual({"jobs", "orders"}, set(summary["unconfirmed"]))
+        self.assertIn("confirmed", {line["key"] for line in lines_of(a.folder / "all")})
 
 
 class WithWitnessTest(DamageTest):
@@ -371,21 +366,38 @@ class WithWitnessTest(DamageTest):
         reply = node.call("GET", "orders")
         self.assertTrue(is_refusal(reply), reply)
 
-    def test_no_client_gets_older_data_while_the_writes_are_rescued(self):
+    def test_a_rescue_repeats_no_job_and_no_id_and_no_client_gets_older_data(self):
         a, b = self.start_hosts()
+        jobs = range(1, 101)
+        self.connect(a).pipeline(
+            "XGROUP CREATE stream group 0 MKSTREAM", *(("XADD", "stream", job, "job", job) for job in jobs),
+            "XREADGROUP GROUP group ann COUNT 30 STREAMS stream >", ("RPUSH", "list", *jobs),
+            *(("ZADD", "delayed", job, job) for job in jobs), "INCRBY ids 100")
         b.stop()
         self.fill(a, "new")
-        self.write_later(a)
         stop_with_table(a)
         damage_value(a, "new100")
         start(a)
+        self.write_later(a)
+        self.connect(a).pipeline(
+            "XREADGROUP GROUP group bob STREAMS stream >", ("XACK", "stream", "group", *jobs), "LPOP list 100",
+            "ZPOPMIN delayed 100", "INCR ids", "RPUSH list 101", "ZADD delayed 0 101", "XADD stream 101 job 101")
         b.start()
         wait_for_log(a, OWES_WRITES)
         self.assert_refuses(b)
-        self.assertEqual(self.rescue(a, b), [])
+        self.assertEqual(self.run_named_command(a)["unreadable_removals"], 0)
+        self.assert_refuses(b)
+        self.replace(a, b)
         wait_until_protected(a, b)
         self.assertTrue(self.assert_later_writes(a))
         self.assert_lost(a, "new", blocks=1)
+        work = "LPOP list 200", "ZPOPMIN delayed 200", "XREADGROUP GROUP group ann STREAMS stream >", "INCR ids"
+        self.assertEqual(a.call("XPENDING", "stream", "group")[0], 0)
+        self.assertEqual(self.connect(a).pipeline(*work),
+                         [[b"101"], [b"101", b"0"], [[b"stream", [[b"101-0", [b"job", b"101"]]]]], 102])
+
+        self.assertEqual(b.json("rescue", a.folder / "moved")["keys"], 0)
+        self.assertEqual(self.connect(a).pipeline(*work), [None, [], None, 103])
 
     def test_the_peer_does_not_serve_without_writes_that_a_truncated_log_has_lost(self):
         a, b = self.start_hosts()

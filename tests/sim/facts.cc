@@ -136,11 +136,6 @@ bool Facts::IsEnded(const std::string& key, const Timestamp& at_least) const {
   return at_least <= ended;
 }
 
-bool Facts::IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const {
-  const auto of_key = collected_.find(key);
-  return of_key != collected_.end() && of_key->second.count(tombstone) > 0;
-}
-
 bool Facts::IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const {
   if (IsEnded(key, at_least)) return true;
   const auto of_key = collected_.find(key);

@@ -188,8 +188,6 @@ class Facts : public TimedObserver {
   bool IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
   // Whether a header has ended such a version of an element, so that the sweep may drop it.
   bool IsEnded(const std::string& key, const Timestamp& at_least) const;
-  // Whether any node has collected exactly this tombstone.
-  bool IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const;
   // Returns a collected deletion of the key that was made after `version` and has a higher timestamp, or
   // null. If a node is given, only deletions that its GC watermark covers count. A deletion must have
   // known the write of a node that was not always a member, because its collection did not wait for that

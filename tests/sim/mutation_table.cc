@@ -84,7 +84,6 @@ MutationTable StoreMutations(const std::string& plans) {
       {"no-repair", {"I14"}, 1, "version_lost_without_a_trace.plan"},
       {"store-trusted", {"I5"}},
       {"partial-sync-kept", {"I5"}, 1, "partially_synced_deletion.plan"},
-      {"rescue-revives", {"rescue"}, 1, "rescue_after_a_collection.plan"},
       {"catch-up-not-reconsidered", {"I5"}, 1, "catch_up_not_reconsidered.plan"},
       {"full-sync-halfway", {"I5"}, 1, "full_sync_halfway.plan"},
       {"loser-not-recorded", {"oracle"}},

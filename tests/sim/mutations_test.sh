@@ -4,7 +4,7 @@
 #
 # usage: mutations_test.sh SIM_MUTATED
 set -euo pipefail
-for wrong in "--mutation typo" "--mutation rescue-revives --plans no/such/folder"; do
+for wrong in "--mutation typo" "--mutation full-sync-halfway --plans no/such/folder"; do
   read -ra options <<<"$wrong"
   if output=$("$1" --mutations "${options[@]}" 2>&1) ||
     [[ $output != *"does not contain the mutation"* && $output != *"cannot open the plan file"* ]]; then

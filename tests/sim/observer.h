@@ -45,8 +45,6 @@ class Observer {
   virtual void OnStarted(NodeIndex) {}
   // A process has ended. With kPower, `lost` unflushed batches are gone.
   virtual void OnStopped(NodeIndex, Loss, size_t /*lost*/) {}
-  // The node is about to exchange its damaged store for an empty one.
-  virtual void OnSetAside(NodeIndex) {}
   // A node that is down has got another disk.
   virtual void OnDiskExchanged(NodeIndex) {}
 

@@ -20,9 +20,6 @@ class Observers : public Observer {
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override {
     for (Observer* observer : all_) observer->OnStopped(node, loss, lost);
   }
-  void OnSetAside(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnSetAside(node);
-  }
   void OnDiskExchanged(NodeIndex node) override {
     for (Observer* observer : all_) observer->OnDiskExchanged(node);
   }

@@ -63,13 +63,13 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   const auto idle = summary.tally.other.find("planned faults without effect");
   EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
   for (const char* invariant :
-       {"I1",     "I2",        "I3",       "I4",     "I5",      "I6",       "I7",     "I8",
-        "I10",    "I11",       "I12",      "I13",    "I14",     "I15",      "I16",    "I17",
-        "fences", "replicas",  "watch",    "expiry", "members", "counters", "model",  "conditions",
-        "hybrid", "readiness", "elements", "rescue", "outputs", "oracle",   "stable", "floors"}) {
+       {"I1",     "I2",        "I3",       "I4",       "I5",      "I6",       "I7",     "I8",
+        "I10",    "I11",       "I12",      "I13",      "I14",     "I15",      "I16",    "I17",
+        "fences", "replicas",  "watch",    "expiry",   "members", "counters", "model",  "conditions",
+        "hybrid", "readiness", "elements", "replaced", "outputs", "oracle",   "stable", "floors"}) {
     // These are checked only when a commit fails, a request meets an unready node, or a store is damaged.
     const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness") ||
-                         invariant == std::string("rescue");
+                         invariant == std::string("replaced");
     const uint64_t at_least = is_rare ? kSeeds / 10 : kSeeds;
     const auto checked = summary.tally.checked.find(invariant);
     EXPECT_TRUE(checked != summary.tally.checked.end() && checked->second >= at_least)

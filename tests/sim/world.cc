@@ -161,7 +161,6 @@ void World::Supervise(NodeIndex node) {
   if (is_vouched) {
     ++tally_.other["stores set aside"];
     Note(absl::StrCat(NodeId(node), " sets its damaged store aside"));
-    observers_.OnSetAside(node);
     return ExchangeDisk(node, Disk::Replacement(), 1);
   }
   if (!healed_ || scheduler_.now_ms() < healed_ms_ + kOperatorMs) return ScrubAfter(node, kRoundMs);

@@ -408,16 +408,17 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
   dump->add_option("--prefix", arguments->prefix, "Save only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
-  CLI::App* rescue = app->add_subcommand("rescue", "Export the writes of a damaged store that --node lacks");
+  CLI::App* rescue = app->add_subcommand("rescue", "Give --node the writes that only a damaged store has");
   rescue
       ->add_option("DIR", arguments->rescue.directory,
                    "A folder damaged-N, or a stopped node's data directory")
       ->required();
-  rescue
-      ->add_option("FILE", arguments->file,
-                   "The file for load; lines to review go to FILE.doubtful; - writes to stdout and stderr")
-      ->required();
-  rescue->add_flag("--all", arguments->rescue.all, "Export all readable keys, without asking a node");
+  CLI::Option* const file =
+      rescue->add_option("FILE", arguments->file, "With --all: the file for load; - writes to stdout");
+  CLI::Option* const all = rescue->add_flag("--all", arguments->rescue.all,
+                                            "Export all readable keys to FILE, without asking a node");
+  all->needs(file);
+  file->needs(all);
 }
 
 void AddHealthVerbs(CLI::App* app, RawArguments* raw) {

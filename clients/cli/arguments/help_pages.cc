@@ -60,7 +60,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"member", "member list\nmember add http://10.0.0.4:8003"},
     {"hand-over", "hand-over B"},
     {"snapshot", "snapshot save backup.snap"},
-    {"rescue", "rescue data-A/damaged-1 rescued.jsonl\nrescue --all data-A rescued.jsonl"},
+    {"rescue", "rescue data-A/damaged-1\nrescue --all data-A rescued.jsonl"},
     {"console", "console --open"},
     {"secret", "secret new\nsecret witness cluster.secret\nsecret user access app read,write"},
     {"tls", "tls init tls node/A=10.0.0.1 user/alice=read,write"},

@@ -400,7 +400,7 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   if (!status.damage().empty()) table.Add({Title("damage"), Cell(Printable(status.damage()), Style::kBad)});
   for (const std::string& store : status.set_aside()) {
     table.Add({Title("set aside"), absl::StrCat("a damaged store; at the node's host, run: lamppost --node ",
-                                                address, " rescue ", Printable(store), " rescued.jsonl")});
+                                                address, " rescue ", Printable(store))});
   }
   if (status.write_refusal() != kv::v1::WRITE_REFUSAL_UNSPECIFIED) {
     table.Add({Title("writes"), Cell("rejected: " + EnumReason(status.write_refusal()), Style::kBad)});

@@ -1,26 +1,30 @@
 // The command rescue.
+#include <unistd.h>
+
 #include <algorithm>
-#include <map>
 #include <memory>
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
+#include <vector>
 
-#include <unistd.h>
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "clients/cli/bulk/bulk_commands.h"
 #include "clients/cli/cluster/commands.h"
-#include "clients/cli/cluster/rescued_key.h"
+#include "clients/cli/cluster/readable_store.h"
+#include "clients/cli/cluster/rescue_plan.h"
 #include "clients/cli/context/context.h"
+#include "clients/cli/io/elements_json.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cpp/admin_client.h"
-#include "services/common/error.h"
-#include "services/common/reasons.h"
-#include "services/kv/core/store/rescue.h"
-#include "services/kv/core/store/undo_log.h"
+#include "services/common/clock_proto.h"
+#include "services/common/text.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/damaged_store.h"
@@ -29,262 +33,286 @@
 namespace lamppost::cli {
 namespace {
 
-// A file of lines for `load` or `write`.
-struct RescueFile {
-  std::string path;
-  std::ostream* stream = nullptr;  // If set, it takes the place of the file.
-  absl::StatusOr<std::unique_ptr<AtomicFile>> file =
-      stream ? std::unique_ptr<AtomicFile>() : AtomicFile::Create(path);
-  absl::Status status = file.status();  // The first error.
-  uint64_t keys = 0;
+// The summary.
 
-  // Adds the lines of one key, if it has any.
-  void Add(const std::vector<Json>& lines) {
-    for (const Json& line : lines) {
-      if (stream) *stream << Line(line) << std::endl;
-      if (!stream && status.ok()) status = (*file)->Append(Line(line) + "\n");
-    }
-    if (!lines.empty()) ++keys;
-  }
-  absl::Status Commit() { return !stream && status.ok() ? (*file)->Commit() : status; }
+struct RescueSummary {
+  uint64_t keys = 0;
+  std::string destination;
+  bool may_lose_writes = true;
+  Shortcomings shortcomings;
 };
 
-// Reads a damaged store, and compares the versions that a node does not cover with a snapshot of that node.
-class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
+void AppendRescueList(absl::string_view what, const std::set<std::string>& keys, std::string* text) {
+  constexpr size_t kNamedMax = 20;
+  if (keys.empty()) return;
+  absl::StrAppend(text, what, ": ", keys.size(), keys.size() == 1 ? " key\n" : " keys\n");
+  size_t named = 0;
+  for (auto it = keys.begin(); it != keys.end() && named < kNamedMax; ++it, ++named)
+    absl::StrAppend(text, "  ", Printable(*it), "\n");
+  if (named < keys.size())
+    absl::StrAppend(text, "  and ", keys.size() - named, " more, which -o json names\n");
+}
+
+std::string FormatRescue(const Arguments& arguments, const ReadableStore& store,
+                         const RescueSummary& summary) {
+  const auto& [unconfirmed, affected, concurrent, undecodable] = summary.shortcomings;
+  const std::optional<uint64_t> keys = store.UnreadableKeys();
+  const std::optional<uint64_t> removals = store.UnreadableRemovals();
+  if (arguments.format == OutputFormat::kRaw) return absl::StrCat(summary.keys, "\n");
+  if (arguments.format == OutputFormat::kJson) {
+    return Line({{"keys", summary.keys},
+                 {"readable_keys", store.keys()},
+                 {"unreadable_keys", keys ? Json(*keys) : Json()},
+                 {"unreadable_removals", removals ? Json(*removals) : Json()},
+                 {"affected", affected},
+                 {"concurrent", concurrent},
+                 {"unconfirmed", unconfirmed},
+                 {"undecodable", undecodable}}) +
+           "\n";
+  }
+  std::string text = absl::StrCat("read ", store.keys(), " keys, and rescued ", summary.keys, " to ",
+                                  summary.destination, "\n");
+  if (summary.may_lose_writes && (keys != 0u || removals != 0u)) {
+    absl::StrAppend(&text, "unreadable, and lost unless a node has them: ",
+                    keys ? absl::StrCat(*keys, " keys and ", *removals, " removals")
+                         : "an unknown number of keys and removals",
+                    "\n");
+  }
+  AppendRescueList("to check, because the damage may hide later writes or removals", affected, &text);
+  AppendRescueList("to check with 'lamppost conflicts', because the node has written them, too", concurrent,
+                   &text);
+  AppendRescueList(arguments.rescue.all ? "to check, because their latest writes may be unacknowledged"
+                                        : "left out, because an undo would take their latest writes back",
+                   unconfirmed, &text);
+  AppendRescueList("left out, because only 'rescue --all' can read their latest writes", undecodable, &text);
+  return text;
+}
+
+// rescue --all.
+
+kv::v1::Value RescuedValue(const kv::Value& value) {
+  return value.kind == kv::Value::Kind::kData ? client::DataValue(value.bytes)
+                                              : client::TextValue(value.bytes);
+}
+
+google::protobuf::Timestamp RescuedExpiry(const kv::Version& version) {
+  google::protobuf::Timestamp time;
+  client::SetExpiresAt(absl::FromUnixMillis(static_cast<int64_t>(version.expires_unix_ms)), &time);
+  return time;
+}
+
+kv::v1::LoadOperation RescuedCollection(const std::string& key, const kv::Version& header,
+                                        const Versions& versions) {
+  using Kind = kv::Value::Kind;
+  const Kind kind = header.value->kind;
+  const kv::Amendments amendments = kv::AmendmentsOf(header);
+  kv::v1::LoadOperation load;
+  load.set_key(key);
+  load.set_replace(true);
+  if (header.expires_unix_ms != 0) *load.mutable_expires_at() = RescuedExpiry(header);
+  kv::v1::Elements* const elements = load.mutable_elements();
+  elements->set_type(TypeNamed(kv::NameOf(kind)));
+  for (auto [it, end] = ElementsOf(key, versions); it != end; ++it) {
+    const kv::ElementKey element = *kv::ParseElementKey(it->first);
+    const std::optional<kv::Value> value = kv::ShownValue(it->second, amendments.cutoff);
+    if (element.kind != kind || !value) continue;
+    if (kv::IsGroupElement(kind, element.name)) {
+      if (const std::optional<kv::GroupElement> parsed = kv::ParseGroupElement(element.name, value->bytes))
+        AddGroupElement(*parsed, elements);
+      continue;
+    }
+    kv::v1::Element* const added = elements->add_elements();
+    if (kind != Kind::kList) added->set_name(std::string(element.name));
+    if (kind == Kind::kStream) added->set_name(kv::StreamIdText(kv::StreamIdOf(element.name)));
+    if (kind != Kind::kSet) *added->mutable_value() = RescuedValue(*value);
+  }
+  if (kind != Kind::kStream) return load;
+  elements->mutable_stream()->set_last_id(kv::StreamIdText(amendments.stream.last_id));
+  elements->mutable_stream()->set_max_deleted_id(kv::StreamIdText(amendments.stream.max_deleted_id));
+  elements->mutable_stream()->set_entries_added(amendments.stream.entries_added);
+  return load;
+}
+
+// Writes all readable values as lines for `load`. Only collections stay in memory.
+class RescueExport {
  public:
-  explicit Rescue(Context* context) : context_(context) {}
+  RescueExport(Context* context, AtomicFile* file) : context_(context), file_(file) {}
 
   int Run() {
-    if (!dump_.status.ok()) return context_->ReportUsage(dump_.status.message());
-    if (!arguments_.all) {
-      const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
-      if (!answer.ok()) return context_->Report(FailureOf(answer));
-      if (const std::string why = WhyNotYet(answer.response); !why.empty()) return context_->ReportUsage(why);
-      for (const auto& entry : answer.response.version_vector())
-        node_.version_vector.Raise({entry.origin().node_id(), entry.origin().incarnation()}, entry.counter());
+    const Arguments& arguments = context_->arguments();
+    const absl::Status read = kv::ReadDamagedStore(
+        arguments.rescue.directory, [this](const kv::ReadableEntry& entry) { Add(entry); },
+        store_.mutable_gaps());
+    if (!read.ok()) return context_->ReportUsage(read.message());
+    summary_.shortcomings.affected = store_.AffectedKeys();
+    for (const std::string& key : collections_) WriteCollection(key);
+    if (status_.ok()) status_ = file_->Commit();
+    if (!status_.ok()) return context_->Report(status_);
+    for (const auto& [key, record] : store_.RecordsBeforeUnconfirmed(0)) {
+      if (!kv::IsSystemKey(key)) summary_.shortcomings.unconfirmed.emplace(kv::OwnerOf(key));
     }
-    absl::Status status =
-        kv::ReadDamagedStore(arguments_.directory, [this](const auto& entry) { Read(entry); });
-    if (status.ok()) status = ReadOwners();
-    if (!status.ok()) return context_->ReportUsage(status.message());
-    if (!arguments_.all) {
-      const auto answer = context_->MakeSnapshotClient()->Fetch({}, this, {context_->RemainingMs()});
-      if (!answer.ok()) return context_->Report(FailureOf(answer));
-      status = snapshot_->Finish();
-    }
-    for (const auto& [key, candidate] : candidates_) {
-      arguments_.all ? AddUnjudged(key, candidate) : Judge(key, candidate);
-    }
-    if (status.ok() && doubtful_.keys > 0) status = doubtful_.Commit();
-    if (status.ok()) status = dump_.Commit();
-    if (!status.ok()) return context_->Report(status);
-    if (!arguments_.all && !store_.gc_watermark.IsCoveredBy(node_.version_vector))
-      *context_->io().err
-          << "lamppost: the node has older data than the store, so deleted keys may be back\n";
-    return context_->PrintSummary(dump_.path, Summary() + "\n");
+    summary_.destination = arguments.file + " for 'load'";
+    return context_->PrintSummary(arguments.file, FormatRescue(arguments, store_, summary_));
   }
 
  private:
-  // Without the dictionary of the state, a record has a value and a counter, but no origin. It then gets one
-  // that no node covers, and that sorts after all others.
-  static constexpr absl::string_view kUnknownNode = "~";
-
-  // Returns the reason if the node may lack later writes of the keys. It cannot be in sync with a member that
-  // still keeps the damaged store, but that member has no other writes.
-  std::string WhyNotYet(const kv::v1::StatusResponse& status) const {
-    const std::string& directory = arguments_.directory;
-    std::vector<const kv::v1::PeerStatus*> missing;
-    for (const kv::v1::PeerStatus& peer : status.peers()) {
-      if (peer.health() != kv::v1::HEALTH_IN_SYNC) missing.push_back(&peer);
+  void Add(const kv::ReadableEntry& entry) {
+    std::optional<kv::Version> version = store_.Add(entry);
+    if (!version || kv::IsSystemKey(entry.key)) return;
+    if (version->IsHeader() || kv::IsElementKey(entry.key)) {
+      collections_.emplace(kv::OwnerOf(entry.key));
+    } else if (version->IsVisible(now_unix_ms_)) {
+      Json line = {{"key", std::string(entry.key)}};
+      AddValue(RescuedValue(*version->value), &line);
+      if (version->expires_unix_ms != 0) line["expires_at"] = TimeText(RescuedExpiry(*version));
+      Write(line);
+      ++summary_.keys;
+      version->value->bytes = std::string();  // The rest may end elements.
     }
-    if (missing.size() == 1 && missing[0]->health() == kv::v1::HEALTH_UNREACHABLE &&
-        MayStillKeep(missing[0]->node_id()))
-      return "";
-    if (const auto stores = kv::SetAsideStores(directory); !stores.empty())
-      return absl::StrCat("DIR holds the node's new store; name ", stores.back());
-    if (status.health() == kv::v1::HEALTH_IN_SYNC) return "";
-    return "cannot rescue yet: the node is not in sync with every member, which may have later writes; wait "
-           "until 'status' says so, or remove a lost member";
+    versions_.emplace(entry.key, *std::move(version));
   }
 
-  // Whether the store may be the present one of this member.
-  bool MayStillKeep(const std::string& member) const {
-    bool may_keep = !kv::IsSetAsideStore(arguments_.directory);
-    const auto is_identity = [](absl::string_view key, absl::string_view) { return key == kv::kIdentityKey; };
-    const auto compare = [&](const kv::ReadableEntry& entry) {
-      may_keep &= kv::DecodeIdentity(entry.value).value_or(kv::Identity()).node_id == member;
-    };
-    kv::Pace pace(0);
-    return kv::ReadDamagedSpace(arguments_.directory, kv::Space::kMeta, is_identity, compare, &pace).ok() &&
-           may_keep;
-  }
-
-  std::optional<kv::Version> VersionOf(const kv::ReadableEntry& entry) {
-    const absl::StatusOr<kv::RecordView> record = kv::ParseRecord(entry.value);
-    if (entry.space != kv::Space::kData || !record.ok() || kv::IsSystemKey(entry.key)) return std::nullopt;
-    absl::StatusOr<kv::Version> version = decoder_.Decode(entry.value);
-    if (!version.ok()) {
-      version = kv::Version();
-      version->timestamp = {record->counter, {std::string(kUnknownNode), 0}};
-      if (record->kind) version->value = kv::Value{*record->kind, std::string(record->value)};
-      version->expires_unix_ms = record->expires_unix_ms;
-      version->amendments = std::string(record->amendments);
+  void WriteCollection(const std::string& key) {
+    const auto it = versions_.find(key);
+    const kv::Version* header = it == versions_.end() ? nullptr : &it->second;
+    const std::optional<kv::Version> guessed =
+        store_.MayHide(key) ? GuessHeader(key, header, versions_) : std::nullopt;
+    if (guessed) {
+      header = &*guessed;
+      summary_.shortcomings.affected.insert(key);
     }
-    if (kv::IsElementKey(entry.key) && !kv::ParseElementKey(entry.key)) return std::nullopt;
-    return *std::move(version);
+    if (header == nullptr || !header->IsHeader() || !header->IsVisible(now_unix_ms_)) return;
+    kv::v1::LoadOperation load = RescuedCollection(key, *header, versions_);
+    if (load.elements().elements().empty() && !load.elements().has_stream()) return;
+    for (const kv::v1::LoadOperation& part : SplitLoad(std::move(load))) Write(LoadJson(part));
+    ++summary_.keys;
   }
 
-  void Read(const kv::ReadableEntry& entry) {
-    if (entry.space == kv::Space::kMeta) {
-      if (entry.key == kv::kIdentityKey)
-        cluster_ = kv::DecodeIdentity(entry.value).value_or(kv::Identity()).cluster;
-      if (absl::StartsWith(entry.key, kv::kUndoKeyPrefix)) undo_records_.emplace(entry.key, entry.value);
-      if (entry.key != kv::kStateKey) return;
-      const absl::StatusOr<kv::State> state = kv::DecodeState(entry.value);
-      if (state.ok()) store_ = *state;
-      has_latest_state_ = state.ok() && !entry.may_be_outdated;
-      return;
-    }
-    std::optional<kv::Version> version = VersionOf(entry);
-    if (!version) return;
-    const bool is_element = kv::IsElementKey(entry.key);
-    if (version->value && !is_element) ++readable_keys_;
-    if (!version->value && !entry.may_be_outdated) ++current_tombstones_;
-    if (node_.version_vector.Covers(version->timestamp)) return;
-    const std::string key(kv::OwnerOf(entry.key));
-    if (is_element) {
-      candidates_[key].elements.emplace(entry.key, RescuedElement{*std::move(version)});
-    } else if (arguments_.all && !version->IsHeader()) {
-      // Strings need not stay in memory.
-      RescuedKey rescued;
-      rescued.own = *std::move(version);
-      AddUnjudged(key, rescued);
-    } else {
-      candidates_[key].own = *std::move(version);
-      candidates_[key].may_be_outdated = entry.may_be_outdated;
-    }
+  void Write(const Json& line) {
+    if (status_.ok()) status_ = file_->Append(Line(line) + "\n");
   }
 
-  // Reads the store again if Read has skipped the key of some elements, because its version may end them.
-  absl::Status ReadOwners() {
-    if (std::ranges::all_of(candidates_, [](const auto& each) { return each.second.own.has_value(); }))
-      return absl::OkStatus();
-    return kv::ReadDamagedStore(arguments_.directory, [this](const kv::ReadableEntry& entry) {
-      const auto it = candidates_.find(entry.key);
-      if (it == candidates_.end() || it->second.own) return;
-      it->second.own = VersionOf(entry);
-      it->second.may_be_outdated = entry.may_be_outdated;
-      if (it->second.own && !it->second.own->IsHeader()) candidates_.erase(it);
-    });
+  Context* const context_;
+  AtomicFile* const file_;
+  const uint64_t now_unix_ms_ = absl::ToUnixMillis(absl::Now());
+  ReadableStore store_;
+  Versions versions_;
+  std::set<std::string> collections_;
+  absl::Status status_;  // The first error of the file.
+  RescueSummary summary_;
+};
+
+// rescue at a node.
+
+// Compares a damaged store with a snapshot of a node, and sends the node the versions that it lacks.
+class RescueAtNode : private client::SnapshotReceiver, private kv::SnapshotSink {
+ public:
+  explicit RescueAtNode(Context* context) : context_(context) {}
+
+  int Run() {
+    const Arguments& arguments = context_->arguments();
+    const std::string& directory = arguments.rescue.directory;
+    if (arguments.nodes.size() != 1)
+      return context_->ReportUsage(
+          "rescue needs a single node; name the one that lacks the writes in --node");
+    const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
+    if (!answer.ok()) return context_->Report(FailureOf(answer));
+    serves_with_witness_ =
+        answer.response.redis().has_witness() && !answer.response.redis().primary().empty();
+    const auto fetched = context_->MakeSnapshotClient()->Fetch({}, this, {context_->RemainingMs()});
+    if (!fetched.ok()) return context_->Report(FailureOf(fetched));
+    if (absl::Status status = snapshot_->Finish(); !status.ok()) return context_->Report(status);
+    const absl::Status read = kv::ReadDamagedStore(
+        directory, [this](const kv::ReadableEntry& entry) { plan_->AddStored(entry); },
+        store_.mutable_gaps());
+    if (!read.ok()) return context_->ReportUsage(read.message());
+    if (const std::string why = WhyNotThisStore(); !why.empty()) return context_->ReportUsage(why);
+    RescuePlan::Result plan = plan_->Finish();
+    if (const std::optional<Failure> failure = Send(plan)) return context_->Report(*failure);
+    return context_->Print(FormatRescue(
+        arguments, store_,
+        {plan.keys, "node " + node_.node_id, plan.may_lose_writes, std::move(plan.shortcomings)}));
   }
 
+ private:
   absl::Status Begin() override {
     snapshot_.emplace(static_cast<kv::SnapshotSink*>(this));
-    for (auto& [key, candidate] : candidates_) candidate.ForgetHeld();
     return absl::OkStatus();
   }
   absl::Status Take(absl::string_view bytes, uint64_t) override { return snapshot_->Read(bytes); }
   absl::Status Begin(const kv::SnapshotHeader& header) override {
-    node_ = header.state;
-    if (cluster_.empty() || cluster_ == header.cluster) return absl::OkStatus();
-    return MakeError(
-        absl::StatusCode::kFailedPrecondition, reasons::kClusterMismatch,
-        absl::StrCat("the store belongs to cluster ", cluster_, "; name one of its nodes in --node"));
+    node_ = header;
+    plan_.emplace(
+        RescuePlan::Node{
+            {header.node_id, header.state.incarnation}, header.state.version_vector, serves_with_witness_},
+        &store_);
+    return absl::OkStatus();
   }
   absl::Status Add(const std::string& key, const kv::Version& version) override {
-    if (const auto it = candidates_.find(kv::OwnerOf(key)); it != candidates_.end())
-      it->second.Hold(key, version);
+    plan_->AddHeld(key, version);
     return absl::OkStatus();
   }
 
-  // Whether the key's latest write is in the undo log. Its client has probably had no reply, and the peer may
-  // have served without it. REQUIRES: Space::kMeta has been read.
-  bool IsUnconfirmed(const std::string& key) {
-    if (!unconfirmed_keys_) unconfirmed_keys_ = kv::UndoLog::KeysOf(undo_records_);
-    return unconfirmed_keys_->contains(key);
+  std::string WhyNotThisStore() const {
+    const std::string& cluster = store_.identity().cluster;
+    if (!store_.Owner().IsSet()) return "cannot tell whose store this is; use 'rescue --all' and 'load'";
+    if ((!cluster.empty() && cluster != node_.cluster) ||
+        store_.state().cluster_id.IsForeignTo(node_.state.cluster_id))
+      return "the store belongs to another cluster; name one of its nodes in --node, or use 'rescue --all'";
+    const std::vector<std::string> earlier = kv::SetAsideStores(context_->arguments().rescue.directory);
+    if (store_.Owner() != Origin{node_.node_id, node_.state.incarnation}) return "";
+    return earlier.empty() ? "DIR holds the node's own store; name another node in --node"
+                           : absl::StrCat("DIR holds the node's new store; name ", earlier.back());
   }
 
-  void AddUnjudged(const std::string& key, const RescuedKey& rescued) {
-    (IsUnconfirmed(key) ? doubtful_ : dump_).Add(LinesOf(key, rescued, now_ms_).lines);
-  }
-
-  // Each change of an element also writes the header, so the verdict on the header holds for all of them.
-  void Judge(const std::string& key, const RescuedKey& candidate) {
-    const std::optional<kv::Version>& own = candidate.own;
-    const std::optional<kv::Version>& held = candidate.held;
-    const bool has_origin = own && own->timestamp.origin.node_id != kUnknownNode;
-    const kv::RescueVerdict verdict =
-        has_origin ? JudgeRescued(key, *own, store_.version_vector, node_, held ? &*held : nullptr)
-                   : kv::RescueVerdict::kDoubtful;
-    const bool is_collection = !own || own->IsHeader();
-    if (verdict == kv::RescueVerdict::kKnown && (!is_collection || candidate.elements.empty())) return;
-    auto [lines, is_safe] = LinesOf(key, candidate, now_ms_);
-    if (lines.empty()) return;
-    // The condition protects writes between this command and the load.
-    if (candidate.IsHeld(now_ms_)) {
-      lines.front()["if_version"] = ToString(held->timestamp);
-    } else {
-      lines.front()["if_absent"] = true;
+  // No request splits an event, unless that is large.
+  std::optional<Failure> Send(const RescuePlan::Result& plan) {
+    constexpr size_t kRequestBytes = size_t{256} << 10;
+    const std::unique_ptr<client::AdminClient> client = context_->MakeAdminClient();
+    kv::v1::RescueRequest request;
+    ToProto(store_.Owner(), request.mutable_store());
+    for (const auto& [origin, counter] : plan.version_vector) {
+      clock::v1::VersionVectorEntry* const entry = request.add_version_vector();
+      ToProto(origin, entry->mutable_origin());
+      entry->set_counter(counter);
     }
-    // The damage hides no deletion if all tombstones that the state counts are readable. But a later header
-    // can end elements without a tombstone.
-    const bool may_be_deleted = candidate.may_be_outdated && (is_collection || !has_latest_state_ ||
-                                                              current_tombstones_ != store_.tombstones);
-    const bool is_certain = verdict == kv::RescueVerdict::kLacked && is_safe && !may_be_deleted;
-    (is_certain && !IsUnconfirmed(key) ? dump_ : doubtful_).Add(lines);
-  }
-
-  std::string Summary() const {
-    if (context_->arguments().format == OutputFormat::kRaw) return absl::StrCat(dump_.keys);
-    if (context_->arguments().format == OutputFormat::kJson) {
-      return Line({{"keys", dump_.keys},
-                   {"doubtful_keys", doubtful_.keys},
-                   {"readable_keys", readable_keys_},
-                   {"stored_keys", has_latest_state_ ? Json(store_.keys) : Json()}});
+    for (auto next = plan.versions.begin(); !request.last(); request.clear_versions()) {
+      for (size_t bytes = 0; next != plan.versions.end(); ++next) {
+        std::string version = kv::EncodeVersion(next->version);
+        const bool is_first = bytes == 0;
+        const bool continues_event =
+            !is_first && next->version.timestamp == std::prev(next)->version.timestamp;
+        bytes += next->key.size() + version.size();
+        if (!is_first && bytes > (continues_event ? 8 : 1) * kRequestBytes) break;
+        kv::v1::RescuedVersion* const added = request.add_versions();
+        added->set_key(next->key);
+        added->set_version(std::move(version));
+      }
+      request.set_last(next == plan.versions.end());
+      const auto answer = client->Rescue(request, {context_->RemainingMs()});
+      if (!answer.ok()) return FailureOf(answer);
     }
-    std::string text = absl::StrCat("read ", readable_keys_, " keys, and rescued ", dump_.keys, " to ",
-                                    dump_.path, " for 'load'");
-    if (!has_latest_state_ || readable_keys_ < store_.keys) {
-      absl::StrAppend(&text, "\nunreadable, and lost unless a peer has them: ",
-                      has_latest_state_ ? absl::StrCat(store_.keys - readable_keys_) : "an unknown number of",
-                      " keys");
-    }
-    if (doubtful_.keys > 0) {
-      absl::StrAppend(&text, "\nreview ", doubtful_.keys, " more in ", doubtful_.path,
-                      ": deletions, unconfirmed writes, and values that may undo a later write or deletion");
-    }
-    return text;
+    return std::nullopt;
   }
 
   Context* const context_;
-  const RescueArguments& arguments_ = context_->arguments().rescue;
-  const uint64_t now_ms_ = absl::ToUnixMillis(absl::Now());
-  RescueFile dump_{context_->arguments().file};
-  RescueFile doubtful_ = IsStandardOutput(dump_.path) ? RescueFile{"standard error", context_->io().err}
-                                                      : RescueFile{dump_.path + ".doubtful"};
-  // Of the damaged store.
-  std::string cluster_;  // Empty: unreadable.
-  kv::State store_;
-  bool has_latest_state_ = false;
-  kv::RecordDecoder decoder_{&store_.dictionary};
-  std::map<std::string, std::string> undo_records_;
-  std::optional<std::set<std::string>> unconfirmed_keys_;
-  uint64_t readable_keys_ = 0;
-  uint64_t current_tombstones_ = 0;
-  std::map<std::string, RescuedKey, std::less<>> candidates_;
-  // Of the node.
-  kv::State node_;
+  bool serves_with_witness_ = false;
   std::optional<kv::SnapshotReader> snapshot_;
+  kv::SnapshotHeader node_;
+  ReadableStore store_;
+  std::optional<RescuePlan> plan_;
 };
 
 }  // namespace
 
 int RunRescue(Context* context) {
-  const std::string& file = context->arguments().file;
-  if (!IsStandardOutput(file) &&
-      (access(file.c_str(), F_OK) == 0 || access((file + ".doubtful").c_str(), F_OK) == 0))
-    return context->ReportUsage("rescue overwrites neither FILE nor FILE.doubtful; name a new file");
-  return Rescue(context).Run();
+  if (!context->arguments().rescue.all) return RescueAtNode(context).Run();
+  const std::string& path = context->arguments().file;
+  if (!IsStandardOutput(path) && access(path.c_str(), F_OK) == 0)
+    return context->ReportUsage("rescue does not overwrite FILE; name a new file");
+  const absl::StatusOr<std::unique_ptr<AtomicFile>> file = AtomicFile::Create(path);
+  if (!file.ok()) return context->ReportUsage(file.status().message());
+  return RescueExport(context, file->get()).Run();
 }
 
 }  // namespace lamppost::cli

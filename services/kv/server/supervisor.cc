@@ -86,7 +86,7 @@ std::string CommandAt(const Settings& settings, Address node) {
 }
 
 std::string RescueCommand(const std::string& beginning, const std::string& store) {
-  return absl::StrCat(beginning, " ", std::filesystem::absolute(store).string(), " rescued.jsonl");
+  return absl::StrCat(beginning, " ", std::filesystem::absolute(store).string());
 }
 
 // Reads the files of the closed store. Usually its state is enough. If the damage may hide a later state, all
@@ -148,7 +148,7 @@ class Supervisor {
   absl::Status CallVouch(const Address& peer, const OwedWrites& owed);
   std::vector<Address> Peers() const { return ReadPeerFile(settings_.data_directory, settings_.peers); }
   std::string RescueAllCommand() const {
-    return RescueCommand("lamppost rescue --all", settings_.data_directory);
+    return RescueCommand("lamppost rescue --all", settings_.data_directory) + " rescued.jsonl";
   }
   int Fail(absl::string_view what, const absl::Status& why);
 
@@ -159,7 +159,7 @@ class Supervisor {
   std::atomic<bool> has_failed_{false};
   std::atomic<bool> has_commit_met_damage_{false};  // Of node_, which has stopped.
   uint64_t next_damage_log_ms_ = 0;
-  std::string logged_commands_;
+  std::string logged_command_;
   // In the latest round, this peer was ready, but lacked writes of the closed store.
   std::optional<Address> lacking_peer_;
   std::unique_ptr<Node> node_;  // Null while the store is closed.
@@ -242,7 +242,7 @@ absl::Status Supervisor::Start() {
   Log(LogLevel::kInfo, "serving", fields);
   for (const std::string& store : SetAsideStores(settings_.data_directory)) {
     Log(LogLevel::kWarn,
-        "a damaged store was set aside; delete it only after this command has saved the writes that no "
+        "a damaged store was set aside; delete it only after this command has rescued the writes that no "
         "member has",
         {{"run", RescueCommand(CommandAt(settings_, settings_.listen[0]) + " rescue", store)}});
   }
@@ -335,21 +335,19 @@ bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
   const char* message =
       "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
       "node and save the readable data";
-  std::string commands = RescueAllCommand();
+  std::string command = RescueAllCommand();
   if (closing == Closing::kForGood && lacking_peer_) {
     message =
         "keeps its damaged store and does not serve, because its peer may lack acknowledged writes; "
-        "stop the node, run these commands, move the data directory away, start the node, and follow "
-        "'lamppost health'";
-    const std::string at_peer = CommandAt(settings_, *lacking_peer_);
-    commands = absl::StrCat(RescueCommand(at_peer + " rescue", settings_.data_directory), " && ", at_peer,
-                            " load rescued.jsonl");
+        "stop the application and the node, run this command, move the data directory away, start the node, "
+        "and follow 'lamppost health'";
+    command = RescueCommand(CommandAt(settings_, *lacking_peer_) + " rescue", settings_.data_directory);
   }
-  if (!Wait(0) || (commands == logged_commands_ && MonotonicMs() < next_damage_log_ms_)) return false;
-  logged_commands_ = commands;
+  if (!Wait(0) || (command == logged_command_ && MonotonicMs() < next_damage_log_ms_)) return false;
+  logged_command_ = command;
   next_damage_log_ms_ = MonotonicMs() + kDamageLogIntervalMs;
   Log(LogLevel::kError, message,
-      {{"peers", answers.empty() ? "none is reachable" : answers}, {"run", commands}});
+      {{"peers", answers.empty() ? "none is reachable" : answers}, {"run", command}});
   return false;
 }
 

@@ -11,7 +11,7 @@
 // | fails a commit                 | closes it, and the second time for good if a peer lacks its writes  |
 // | is closed, and a peer vouches  | sets it aside, and starts with an empty one                         |
 // | was just closed, not for good  | opens it again                                                      |
-// | stays closed, or does not open | names the commands for a rescue, and asks again                     |
+// | stays closed, or does not open | names the command for a rescue, and asks again                      |
 //
 // A node without a peer exits in place of the fourth and the last row.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_

@@ -10,8 +10,8 @@
 #include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
 #include "tests/sim/checks/outputs.h"
+#include "tests/sim/checks/replaced_store.h"
 #include "tests/sim/checks/requests.h"
-#include "tests/sim/checks/rescue.h"
 #include "tests/sim/checks/sessions.h"
 #include "tests/sim/checks/store.h"
 #include "tests/sim/checks/watch.h"
@@ -67,7 +67,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    OtherIncarnationsAreFenced,     // fences
                    WatchIsComplete,                // watch
                    ExpiredValuesAreAbsent,         // expiry
-                   RescueUndoesNothing,            // rescue
+                   ReplacedStoreFills,             // replaced
                    RemovedMembersAreRejected>(facts, findings);
 }
 

@@ -10,6 +10,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 #include "services/kv/core/replication/resolution.h"
 #include "services/kv/core/store/progress.h"
 #include "services/kv/core/store/record_codec.h"
@@ -497,6 +498,67 @@ void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
   };
   absl::c_for_each(receiver_.TakeRequests(link, message), adopt);
   if (message.requests) absl::c_for_each(*message.requests, adopt);
+}
+
+absl::Status Replica::Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries,
+                             bool is_last) {
+  SyncMessage message;
+  message.clock = {to.Max(), store};
+  message.progress = message.clock.counter;
+  message.to = std::move(to);
+  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(entries));
+  message.last = is_last;
+  if (absl::Status status = CheckRescue(message); !status.ok()) return status;
+  writer_.EndEvent();
+  CompareOwnWrites(message.to.At(me()));
+  if (message.to.NewestIncarnation(options_.node_id) > me().incarnation) {
+    data_.AddIncarnation({options_.node_id, message.to.NewestIncarnation(options_.node_id)});
+    StartNewIncarnation("a rescued store has a newer one");
+  }
+  const size_t first_key_change = key_changes()->Seal();
+  const Refusal refusal = merger_.Merge(
+      message, [] { return false; }, std::bind_front(&Replica::OnLoss, this));
+  if (refusal == Refusal::kNone && is_last) data_.RaiseVersionVector(message.to);
+  MergeSiblings(first_key_change);
+  if (refusal == Refusal::kNone) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                   "cannot rescue: the store of this node is damaged, too; see its log");
+}
+
+// Suppose that the node adopted the vector while a member had a write that is unreadable in the store. No
+// catch-up would bring that write any more. Only the store's own node may be absent, because any new store of
+// it has got its data from the others.
+absl::Status Replica::CheckRescue(const SyncMessage& message) const {
+  if (!node_.IsDecided()) return CheckReady(Readiness::kStarting);
+  if (IsUndoing()) return CheckReady(Readiness::kFilling);
+  if (std::optional<absl::Status> refusal = WriteRefusal()) return *std::move(refusal);
+  const bool are_entries_covered = absl::c_all_of(EntriesOf(message), [&](const KeyedVersion& entry) {
+    return message.to.Covers(entry.version.timestamp);
+  });
+  if (!are_entries_covered || CheckContent(message, version_vector(), [](size_t) {}) != Refusal::kNone)
+    return InvalidInput(reasons::kMessageInvalid,
+                        "cannot rescue: a version or the version vector is invalid");
+  for (const auto& [origin, counter] : message.to) {
+    if (counter <= version_vector().At(origin)) continue;
+    if (!members_.IsKnown(origin.node_id) && !members_.IsRemoved(origin.node_id)) {
+      return Precondition(reasons::kMemberUnknown,
+                          absl::StrCat("cannot rescue: the store has writes of ", Printable(origin.node_id),
+                                       ", which this node has never met; use 'rescue --all' and 'load'"));
+    }
+    for (const Peer& peer : peers()) {
+      if (peer.is_retired()) continue;
+      const bool may_have_more = members_.IsAnswering(peer)
+                                     ? peer.origin() == origin || peer.report().version_vector.At(origin) >
+                                                                      version_vector().At(origin)
+                                     : peer.node_id() != message.clock.origin.node_id;
+      if (!may_have_more) continue;
+      return Precondition(reasons::kMemberNotInSync,
+                          absl::StrCat("cannot rescue yet: the node is not in sync with ", peer.name(),
+                                       ", which may have some of these writes; stop the node of the store, "
+                                       "and start or remove every other member"));
+    }
+  }
+  return node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message)));
 }
 
 // Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,

@@ -107,6 +107,13 @@ class Replica {
   void NoteFrame(uint64_t frame) { furthest_frame_ = std::max(furthest_frame_, frame); }
   void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
 
+  // Merges versions from the store of a member that cannot send them, as a catch-up does. `to` covers all
+  // writes of that store. With `is_last`, the node adopts it, so the writes that were left out count as never
+  // made. That is safe only if no member has them. FAILED_PRECONDITION: MEMBER_NOT_IN_SYNC if one may,
+  // MEMBER_UNKNOWN. INVALID_ARGUMENT (MESSAGE_INVALID), DATA_LOSS, and the errors of a write. REQUIRES: the
+  // clock has observed the counters of `to`.
+  absl::Status Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries, bool is_last);
+
   // Makes counters well beyond `counter` available with this group, which becomes urgent.
   void ReserveClock(uint64_t counter) { node_.Reserve(counter); }
   // For an orderly shutdown: gives the unused part of the reservation back, so that the next start continues
@@ -297,6 +304,7 @@ class Replica {
   Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
   void AdoptRequests(LinkId link, const SyncMessage& message);
+  absl::Status CheckRescue(const SyncMessage& message) const;
   bool MustSendFullSyncFirst(const SyncMessage& message) const;
   bool MayPrune(const SyncMessage& message) const;
   Refusal FinishPruning(LinkId link, const SyncMessage& message);

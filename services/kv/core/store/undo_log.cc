@@ -42,14 +42,15 @@ std::string UndoKey(uint64_t number) {
 
 }  // namespace
 
-std::set<std::string> UndoLog::KeysOf(const std::map<std::string, std::string>& records) {
-  std::set<std::string> keys;
-  const auto visit = [&keys](const UndoEntry& entry) {
-    if (entry.kind == kWrite) keys.emplace(entry.key);
-    if (entry.kind == kFinalWrite) keys.erase(std::string(entry.key));
+std::map<std::string, std::string> UndoLog::EarlierRecords(const std::map<std::string, std::string>& records,
+                                                           uint64_t counter) {
+  std::map<std::string, std::string> earlier;
+  const auto visit = [&](const UndoEntry& entry) {
+    if (entry.kind == kWrite && entry.counter > counter) earlier.emplace(entry.key, entry.version);
+    if (entry.kind == kFinalWrite) earlier.erase(std::string(entry.key));
   };
   for (const auto& [key, record] : records) ForEachUndoEntry(record, visit).IgnoreError();
-  return keys;
+  return earlier;
 }
 
 absl::Status UndoLog::Load(const StoreReader& store) {

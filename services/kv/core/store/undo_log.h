@@ -15,7 +15,6 @@
 #include <deque>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -44,9 +43,11 @@ class UndoLog {
     std::vector<Version> received;  // From peers since then. They must be merged again.
   };
 
-  // Returns the keys that an undo of all writes would change. records: those under kUndoKeyPrefix, by their
+  // For a damaged store: returns the keys that an undo of the writes above the counter would change, each
+  // with its earlier record, which is empty if it had none. records: those under kUndoKeyPrefix, by their
   // keys. Some may be missing or damaged.
-  static std::set<std::string> KeysOf(const std::map<std::string, std::string>& records);
+  static std::map<std::string, std::string> EarlierRecords(const std::map<std::string, std::string>& records,
+                                                           uint64_t counter);
 
   // DATA_LOSS: a record is damaged.
   absl::Status Load(const StoreReader& store);

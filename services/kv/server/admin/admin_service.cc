@@ -1,14 +1,19 @@
 #include "services/kv/server/admin/admin_service.h"
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "grpcpp/grpcpp.h"
+#include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/failover/failover.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/map_value.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/admin/explain.h"
 #include "services/kv/server/admin/fault_admin.h"
@@ -71,6 +76,37 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
   if (!refusal.ok()) end(refusal);
 }
 
+using RescueCall = RawCall<v1::RescueRequest, v1::RescueResponse>;
+
+uint64_t CounterOfRescue(const v1::RescueRequest& request) {
+  return std::max(request.clock().counter(), FromProto(request.version_vector()).Max());
+}
+
+// Answers once the versions are on stable storage.
+void MergeRescued(Driver* driver, std::unique_ptr<RescueCall> call) {
+  auto entries = std::make_shared<std::vector<KeyedVersion>>();
+  for (const v1::RescuedVersion& rescued : call->request().versions()) {
+    absl::StatusOr<Version> version = DecodeVersion(rescued.version());
+    if (!version.ok() || (version->value && !version->IsHeader() && !IsWellFormed(*version->value))) {
+      return RescueCall::Fail(
+          std::move(call), InvalidInput(reasons::kMessageInvalid, "cannot rescue: a version is malformed"));
+    }
+    entries->push_back({rescued.key(), *std::move(version)});
+  }
+  auto pending = std::make_shared<PendingCall<RescueCall>>(std::move(call));
+  const auto end = [pending](const absl::Status& result) {
+    if (!result.ok()) return RescueCall::Fail(std::move(pending->call), result);
+    RescueCall::Answer(std::move(pending->call));
+  };
+  PostCall(driver, pending, [driver, pending, entries, end](Replica* replica) {
+    const v1::RescueRequest& request = pending->call->request();
+    const absl::Status result =
+        replica->Rescue(lamppost::FromProto(request.store()), FromProto(request.version_vector()),
+                        std::move(*entries), request.last());
+    result.ok() ? driver->FlushThen(end) : end(result);
+  });
+}
+
 }  // namespace
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListMembers(Context* context, const Bytes* in, Bytes* out) {
@@ -100,6 +136,13 @@ grpc::ServerUnaryReactor* AdminServiceImpl::HandOver(Context* context, const Byt
         if (call->request().force()) return ForceToServe(node_context_, std::move(call));
         BeginHandOver(node_context_->driver(), std::move(call));
       });
+}
+
+grpc::ServerUnaryReactor* AdminServiceImpl::Rescue(Context* context, const Bytes* in, Bytes* out) {
+  return BeginCall<v1::RescueRequest, v1::RescueResponse>(
+      node_context_, context, in, out, Right::kAdmin,
+      [this](std::unique_ptr<RescueCall> call) { MergeRescued(node_context_->driver(), std::move(call)); },
+      CounterOfRescue);
 }
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListConflicts(Context* context, const Bytes* in, Bytes* out) {

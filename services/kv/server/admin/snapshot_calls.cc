@@ -57,8 +57,8 @@ absl::Status CannotConfirm() {
 }  // namespace
 
 // One Snapshot call. It checks the request, waits for the session, takes the snapshot, waits until its writes
-// are confirmed, and sends one message after the other. Each step starts when the previous step has ended, so only Poll runs concurrently with
-// them. A call whose caller has gone ends at its next message.
+// are confirmed, and sends one message after the other. Each step starts when the previous step has ended, so
+// only Poll runs concurrently with them. A call whose caller has gone ends at its next message.
 class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
  public:
   SnapshotStream(SnapshotCalls* calls, grpc::CallbackServerContext* context)

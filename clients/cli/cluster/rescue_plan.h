@@ -1,0 +1,84 @@
+// Chooses the versions of a damaged store that a node has to merge: those that the store's next catch-up
+// would have brought, if it could skip the damage.
+//
+// | the store has                                   | the node gets                                  |
+// | a version or tombstone that the node lacks      | that version                                   |
+// | a write that an undo would take back            | the version from before that write             |
+// | an element that is later than its header        | also a stand-in for the unreadable header      |
+// | collected the tombstone of the node's version   | a new tombstone, unless damage hides that key  |
+//
+// Holds the node's keys and the chosen versions in memory. Pure; not thread-safe.
+#ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_RESCUE_PLAN_H_
+#define LAMPPOST_CLIENTS_CLI_CLUSTER_RESCUE_PLAN_H_
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "clients/cli/cluster/readable_store.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::cli {
+
+// The clients' keys that a rescue cannot promise to be as the store had them.
+struct Shortcomings {
+  std::set<std::string> unconfirmed;  // They have a write that no client may have seen.
+  std::set<std::string> affected;     // The damage may hide some of their writes or removals.
+  std::set<std::string> concurrent;  // The node has writes that the store did not know, so one side may lose.
+  std::set<std::string> undecodable;  // The damage has destroyed the origin of a write, so it cannot merge.
+};
+
+class RescuePlan {
+ public:
+  struct Node {
+    Origin origin;
+    kv::VersionVector version_vector;
+    bool serves_with_witness = false;
+  };
+  struct Result {
+    std::vector<kv::KeyedVersion> versions;  // By their counters, as in a catch-up.
+    kv::VersionVector version_vector;        // Covers them, and all other writes of the store.
+    size_t keys = 0;                         // The clients' keys among them.
+    bool may_lose_writes = false;            // The node may lack writes in the unreadable parts.
+    Shortcomings shortcomings;
+  };
+
+  // The store must outlive the plan.
+  RescuePlan(Node node, ReadableStore* store) : node_(std::move(node)), store_(store) {}
+
+  // Call these three in this order: for each version of the node, for each entry of the store, and once.
+  void AddHeld(const std::string& stored_key, const kv::Version& version);
+  void AddStored(const kv::ReadableEntry& entry);
+  Result Finish();
+
+ private:
+  // A version of the node.
+  struct Held {
+    Timestamp timestamp;
+    bool has_value = false;
+    bool is_readable_in_store = false;  // Of its key, with any version.
+  };
+
+  bool IsLacked(const kv::Version& version) const { return !node_.version_vector.Covers(version.timestamp); }
+  bool KeepsUnconfirmed() const;
+  std::optional<kv::Version> WithoutUnconfirmed(const std::string& stored_key, kv::Version version);
+  void AddHeaders();
+  void AddCollectedTombstones();
+
+  const Node node_;
+  ReadableStore* const store_;
+  absl::flat_hash_map<std::string, Held> held_;  // By stored key. The order is never used.
+  Versions held_headers_;
+  std::optional<std::map<std::string, std::string>> earlier_records_;  // See WithoutUnconfirmed.
+  Versions chosen_;
+  Result result_;
+};
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_CLUSTER_RESCUE_PLAN_H_
