@@ -4,7 +4,18 @@
 // diagram, and `prepare` begins a lesson. The other public functions serve the views that only a real cluster has.
 import { remembered } from './elements.js';
 import { witnessesOf } from './health.js';
-import { answering, describeFault, identityOf, isStale, listOf, shortened, textOf, withWholeVerb } from './state.js';
+import {
+  answering,
+  describeFault,
+  identityOf,
+  isPair,
+  isStale,
+  listOf,
+  serving,
+  shortened,
+  textOf,
+  withWholeVerb,
+} from './state.js';
 
 const KEYS_MAX = 20;
 const CONFLICTS_MAX = 20;
@@ -239,6 +250,7 @@ export class Backend {
       prefix,
       pinned,
       nodes.map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
+      serving(this.#state).map(({ id }) => id),
     ]);
     if (stamp === this.#dataStamp) return;
     this.#dataStamp = stamp;
@@ -250,20 +262,21 @@ export class Backend {
       this.call(node.id, method, request).catch(() => {
         this.#dataStamp = '';
       });
-    const pages = await Promise.all(nodes.map((node) => ask(node, 'KvService/Scan', { prefix, pageSize: KEYS_MAX })));
+    const scan = (node) =>
+      serving(this.#state).includes(node) ? ask(node, 'KvService/Scan', { prefix, pageSize: KEYS_MAX }) : undefined;
+    const pages = await Promise.all(nodes.map(scan));
     const found = [...new Set(pages.flatMap((page) => page?.entries ?? []).map(({ key }) => key))].sort();
     const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
-    // A scan omits deleted keys, but Get returns the version of the deletion.
+    // At a pair, only Explain shows a node's own copy. A scan omits deleted keys, but Get returns the version of the
+    // deletion.
+    const entryOf = async (node, page, key) => {
+      if (!isPair(this.#state))
+        return page && (page.entries?.find((entry) => entry.key === key) ?? ask(node, 'KvService/Get', { key }));
+      const explanation = await ask(node, 'AdminService/Explain', { key });
+      return explanation && (explanation.current ?? {});
+    };
     const entries = await Promise.all(
-      nodes.map((node, i) =>
-        Promise.all(
-          keys.map(async (key) => [
-            key,
-            pages[i] &&
-              (pages[i].entries?.find((entry) => entry.key === key) ?? (await ask(node, 'KvService/Get', { key }))),
-          ]),
-        ),
-      ),
+      nodes.map((node, i) => Promise.all(keys.map(async (key) => [key, await entryOf(node, pages[i], key)]))),
     );
     const conflicts = new Map();
     const [ledger] = nodes

@@ -7,6 +7,7 @@ import {
   describeRead,
   fieldOf,
   hasFields,
+  isPair,
   isStale,
   isTime,
   listOf,
@@ -116,6 +117,7 @@ export class DataTab {
       ),
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
+        isPair(state) && 'The table shows the copy of each node, but every read and write runs at the primary. ',
         'Click a value to read it, or a key to explain it, delete it or its fields, or change its expiry.',
       ),
       make(
@@ -144,12 +146,13 @@ export class DataTab {
         make('button', { id: 'add-now', title: 'Adds each number at its node; keeps an existing expiry' }, 'Increment'),
       !page.state.isReadOnly &&
         make('button', { id: 'add-member', title: "Adds each value at its node to the key's set" }, 'Add to set'),
-      make(
-        'label',
-        {},
-        make('input', { id: 'session', type: 'checkbox', checked: page.state.hasSession, onchange }),
-        ' Use a session',
-      ),
+      !isPair(page.state) &&
+        make(
+          'label',
+          {},
+          make('input', { id: 'session', type: 'checkbox', checked: page.state.hasSession, onchange }),
+          ' Use a session',
+        ),
       make('input', {
         id: 'prefix',
         type: 'search',
@@ -187,6 +190,7 @@ export class DataTab {
         choices.map(([value, text]) => make('option', { value, selected: value === this.#condition }, text)),
       ),
       this.#condition &&
+        !isPair(this.#page.state) &&
         make('small', { id: 'no-lock' }, 'This is no lock: each node checks only its own copy, so two can succeed.'),
     );
   }

@@ -1,7 +1,18 @@
-// The view that browses the keys of one node by prefix, and shows, edits and deletes a key.
+// The view that browses the keys of one node, or of a pair, by prefix, and shows, edits and deletes a key.
 import { newRequestId } from './backend.js';
 import { button, byId, card, chip, hint, make, pager, row, searchInput, table } from './elements.js';
-import { answering, bytesOf, countOf, enumWord, numberOf, shortened, timeLeftOf, timeOf, versionOf } from './state.js';
+import {
+  bytesOf,
+  countOf,
+  enumWord,
+  isPair,
+  numberOf,
+  serving,
+  shortened,
+  timeLeftOf,
+  timeOf,
+  versionOf,
+} from './state.js';
 import { editableOf, joined, parseEdited, readableOf, tableOfElements, typeOf } from './values.js';
 
 const DELIMITERS = '/:';
@@ -105,7 +116,7 @@ export class KeysView {
   }
 
   get #node() {
-    const nodes = answering(this.#page.state);
+    const nodes = serving(this.#page.state);
     return (nodes.find(({ id }) => id === this.#preferredNode) ?? nodes[0] ?? this.#page.state.nodes[0]).id;
   }
 
@@ -170,11 +181,12 @@ export class KeysView {
     const { rows = [], isComplete } = this.#listing ?? {};
     return row(
       searchInput('key-prefix', 'Find keys by prefix', this.#prefix, (prefix) => this.#browse(prefix)),
-      make(
-        'select',
-        { id: 'key-node', 'aria-label': 'Node that answers', onchange },
-        answering(page.state).map(({ id }) => make('option', { value: id, selected: id === this.#node }, `At ${id}`)),
-      ),
+      !isPair(page.state) &&
+        make(
+          'select',
+          { id: 'key-node', 'aria-label': 'Node that answers', onchange },
+          serving(page.state).map(({ id }) => make('option', { value: id, selected: id === this.#node }, `At ${id}`)),
+        ),
       button('keys-reload', 'Refresh', () => page.attempt(() => this.#reload())),
       rows.length > PAGE_ROWS &&
         pager({ first: this.#first, size: PAGE_ROWS, count: rows.length, hasMore: !isComplete, move }),
@@ -244,7 +256,8 @@ export class KeysView {
     const { state } = this.#page;
     const { key, entry, text, draft } = this.#chosen;
     const title = make('h2', {}, key);
-    if (!entry?.value) return section(title, entry && hint(`This key has no value at ${this.#node}.`));
+    const place = isPair(state) ? '' : ` at ${this.#node}`;
+    if (!entry?.value) return section(title, entry && hint(`This key has no value${place}.`));
     const { value, version, expiresAt, size, nextPageToken } = entry;
     const facts = [
       ['Type', { data: 'data, shown as base64' }[typeOf(value)] ?? typeOf(value)],

@@ -16,6 +16,10 @@ export const isWrite = (verb) => /^(put|incr|expire|del|map .*|set .*)$/.test(ve
 export const HOLD_MS = 3_600_000;
 
 export const answering = (state) => state.nodes.filter((node) => !node.error);
+// At a pair, every read and write of keys runs at the primary, whichever node gets it.
+export const isPair = (state) => state.nodes.some(({ status }) => status?.pair);
+// The nodes that can answer such a call now.
+export const serving = (state) => answering(state).filter(({ status }) => !status.pair || status.pair.primary);
 export const isPaused = (node) => node.faults.some((fault) => fault.pause);
 export const faultOf = (from, to) => from.faults.find((fault) => fault.to === to.id);
 export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?.find((peer) => peer.nodeId === to.id));

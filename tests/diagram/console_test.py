@@ -105,6 +105,7 @@ class WitnessTest(unittest.TestCase):
         reader.sees("#witness", f"{witness.address}answers lets either node go on alone")
         reader.sees("#member-B", "primary A, epoch")
         reader.look("witness")
+        b.cli("put", "x", "old")
 
         a.cli("fault", "cut", "A", "B")
         reader.sees("#headline", "A and B do not reach each other; A serves, B waits, and nothing is lost")
@@ -114,6 +115,13 @@ class WitnessTest(unittest.TestCase):
         self.assertNotIn("--force", reader.sees("#headline"))
         self.assertEqual(reader.page.value("document.querySelectorAll('#members .bad, #findings').length"), 0)
         reader.look("witness-cut")
+
+        a.cli("put", "x", "new")
+        reader.click("#view-Timeline")
+        reader.sees("#cell-A-x", "^new")
+        reader.sees("#cell-B-x", "^old.*stale")
+        self.assertEqual(reader.page.value("document.querySelectorAll('#session').length"), 0)
+        reader.click("#view-Overview")
 
         a.cli("fault", "clear")
         reader.sees("#headline", "^Served and safe")

@@ -330,7 +330,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
       ->type_name("N");
   AddSessionOption(get, raw);
   AddDeleteVerb(app, raw);
-  CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
+  CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value", raw);
   AddIncrementOptions(incr, raw);
   incr->footer(
       "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"

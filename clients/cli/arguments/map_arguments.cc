@@ -24,7 +24,7 @@ void AddMapVerbs(CLI::App* app, std::string* key, MapArguments* arguments) {
   add(map, "del", "Delete fields; the key goes with its last field")
       ->add_option("FIELD", arguments->words)
       ->required();
-  add(map, "incr", "Add to a field, and print its new value at this node")
+  add(map, "incr", "Add to a field, and print its new value")
       ->add_option("FIELD", arguments->field)
       ->required();
 
