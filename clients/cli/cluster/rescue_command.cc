@@ -217,8 +217,7 @@ class RescueAtNode : private client::SnapshotReceiver, private kv::SnapshotSink 
           "rescue needs a single node; name the one that lacks the writes in --node");
     const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
     if (!answer.ok()) return context_->Report(FailureOf(answer));
-    serves_with_witness_ =
-        answer.response.redis().has_witness() && !answer.response.redis().primary().empty();
+    serves_with_witness_ = answer.response.pair().has_witness() && !answer.response.pair().primary().empty();
     const auto fetched = context_->MakeSnapshotClient()->Fetch({}, this, {context_->RemainingMs()});
     if (!fetched.ok()) return context_->Report(FailureOf(fetched));
     if (absl::Status status = snapshot_->Finish(); !status.ok()) return context_->Report(status);
