@@ -132,7 +132,7 @@ class WrongWallClockTest(ServerTest):
         self.b.start()
         self.a.cli("put", "x", "at A", "--session", self.session)
         wait_until_converged([self.a, self.b])
-        self.assertEqual(self.b.json("get", "x")["value"]["text"], "at A")
+        self.assertEqual(self.b.json("get", "x")["value"], "at A")
 
     def test_the_cluster_works_and_reports_the_lead(self):
         start(self.a, self.b)

@@ -295,7 +295,7 @@ class TwoNodesTest(TwoPrimariesTest):
         self.b.call("SUBSCRIBE", "__keyspace@0__:k")
         for words, events in [("HSET k a 1 b 2", "hset"), ("HSET k a 1", "hset"), ("HINCRBY k a 1", "hset"),
                               (f"EXPIRE k {HOUR_S}", "expire"), ("HDEL k a", "hdel"), ("HDEL k a", ""),
-                              ("HDEL k b", "hdel del"), ("SADD k x y", "sadd"), ("SADD k x", "sadd"), ("SREM k x", "srem"),
+                              ("HDEL k b", "hdel del"), ("SADD k x y", "sadd"), ("SADD k x", ""), ("SREM k x", "srem"),
                               ("SREM k y", "srem del"), ("SADD k x", "sadd"), ("DEL k", "del")]:
             self.replicate(words)
             for event in events.split():

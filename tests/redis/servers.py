@@ -190,11 +190,11 @@ class ServerTest(unittest.TestCase):
 
 
 class TwoPrimariesTest(ServerTest):
-    """Has a pair without a witness. `a` and `b` are connections to its nodes, which `cut` and `heal` renew."""
+    """Has a pair without a witness, led by A. `cut` and `heal` renew the connections `a` and `b`."""
 
     def setUp(self):
         self.nodes = self.start_pair()
-        wait_until_in_sync(*self.nodes)
+        make_primary(self.nodes[0], self.nodes)
         self._reconnect()
 
     def cut(self):
