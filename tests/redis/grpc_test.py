@@ -176,7 +176,7 @@ class FailoverTest(WitnessTest):
             self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
             for session in watch.session, other.get("session"):
                 self.assertIsNone(get(b, "lock", session=session))
-            resumed = self.enterContext(Watch(b, session=watch.session))
+            resumed = self.enterContext(Watch(b, key="lock", session=watch.session))
             self.assertIsNone(reason_of(put(b, "lock", "B", condition={"exists": False})))
             self.assertEqual(resumed.read_news(), ["lock"])
         self.assert_after_recovery(b, lock="B")
