@@ -110,6 +110,10 @@ void PublishedData::Publish(uint64_t flushed) {
   std::optional<View> latest;
   for (; flushed_views_ > 0 && waiting_.front().is_confirmed; --flushed_views_, waiting_.pop_front())
     latest = std::move(waiting_.front());
+  // A primary that may not serve confirms nothing, perhaps for hours. Each view includes the earlier ones.
+  constexpr size_t kUnconfirmedViewsMax = 64;
+  for (; flushed_views_ > kUnconfirmedViewsMax; --flushed_views_)
+    waiting_.erase(waiting_.begin() + kUnconfirmedViewsMax - 1);
   if (latest) {
     version_vectors_.SetGcWatermark(latest->gc_watermark);
     store_->Replace(std::move(latest->snapshot));
