@@ -75,6 +75,122 @@ class UndoTest : public testing::ReplicaTest {
   }
 };
 
+class RetryTest : public UndoTest {
+ protected:
+  RetryTest() : UndoTest(SmallChunks()) {}
+
+  static testing::Tuning SmallChunks() {
+    testing::Tuning tuning;
+    tuning.chunk_bytes = 100;
+    return tuning;
+  }
+  static Proposal Request(std::string id, std::string key, Action action) {
+    Proposal proposal;
+    proposal.operations.emplace_back(std::move(key), std::move(action));
+    proposal.request_id = std::move(id);
+    proposal.is_undoable = proposal.shows_version = true;
+    return proposal;
+  }
+  absl::StatusOr<WriteResult> Send(testing::NodeIndex node, const Proposal& proposal) {
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    return recorder_.last_reply;
+  }
+  // Returns the sum, with a star if it is that of an earlier attempt.
+  std::string Count(testing::NodeIndex node, std::string id) {
+    const WriteResult result = Send(node, Request(std::move(id), "n", action::Increment{1})).value();
+    return absl::StrCat(result.sum.value(), result.replayed ? "*" : "");
+  }
+  void ConfirmAll() {
+    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(UINT64_MAX); });
+  }
+};
+
+TEST_F(RetryTest, AnUndoForgetsOnlyTheIdsOfItsWrites) {
+  Count(kA, "replicated");
+  Settle();
+  SetFence(kB, 2);
+  Count(kA, "final");
+  ConfirmAll();
+  Count(kA, "undone");
+  UndoAndRejoin();
+  for (const auto node : {kA, kB}) {
+    EXPECT_EQ(Count(node, "replicated"), "1*");
+    EXPECT_EQ(Count(node, "final"), "2*");
+  }
+  EXPECT_EQ(Count(kA, "undone"), "3");
+}
+
+// The rounds lose each message of the catch-up in turn.
+TEST_F(RetryTest, ACatchUpBringsTheIdsOfReplacedVersionsTogetherWithTheirWrites) {
+  for (int lost = 0; lost < 8; ++lost) {
+    SetFence(kB, 2 + lost);
+    for (int i = 1; i <= 5; ++i) Count(kA, absl::StrCat(lost, "-", i));
+    Settle();
+    SetFence(kA, 2 + lost);
+    for (int step = 0, sent = 0; step < 100; ++step) {
+      cluster_.RunUntilIdle(kA);
+      if (cluster_.wire().empty()) break;
+      const testing::Packet packet = cluster_.wire().front();
+      cluster_.wire().pop_front();
+      if (packet.IsAnswer() || packet.to == kA || ++sent != lost) cluster_.Receive(packet.to, {packet});
+    }
+    Settle();
+    for (int i = 1; i <= 5; ++i)
+      ASSERT_EQ(Count(kB, absl::StrCat(lost, "-", i)), absl::StrCat(5 * lost + i, "*"));
+  }
+}
+
+TEST_F(RetryTest, APushBringsTheNumberOfChangedFields) {
+  const Value text = {Value::Kind::kText, "v"};
+  const Proposal request =
+      Request("id", "map", action::ChangeFields{{Value::Kind::kMap, {{"a", text}, {"b", text}}}});
+  EXPECT_EQ(Send(kA, request).value().added, 2u);
+  Settle();
+  EXPECT_EQ(Send(kB, request).value().added, 2u);
+}
+
+TEST_F(RetryTest, AWriteThatMayHaveRunElsewhereIsOnlyReplayed) {
+  Count(kA, "known");
+  Proposal retry = Request("known", "n", action::Increment{1});
+  retry.may_have_run_elsewhere = true;
+  EXPECT_TRUE(Send(kA, retry).value().replayed);
+  retry.request_id = "unknown";
+  EXPECT_EQ(ErrorReason(Send(kA, retry).status()), "OUTCOME_UNKNOWN");
+  EXPECT_EQ(ValuesAt(kA), (Values{{"n", "1"}}));
+}
+
+// Otherwise a condition on the first version would miss the second change.
+TEST_F(RetryTest, WritesThatShowTheirVersionsShareNoEvent) {
+  Timestamp first;
+  cluster_.Run(kA, [&](Replica* replica) {
+    for (const char* const name : {"a", "b"}) {
+      first = {replica->version_vector().At(replica->me()), replica->me()};
+      replica->Propose(Request("", "set", action::ChangeFields{{Value::Kind::kSet, {{name, Value()}}}}));
+    }
+  });
+  EXPECT_LT(first, recorder_.last_reply.value().version);
+}
+
+TEST_F(RetryTest, AnUndoneResolutionOpensItsConflictAgain) {
+  Put(kA, "x", "loser");
+  Put(kB, "x", "winner");
+  Settle();
+  ConfirmAll();
+  SetFence(kB, 2);
+  Proposal resolution;
+  resolution.resolution_request = {.key = "x", .loser = std::nullopt, .keep = Resolution::kWinnerKept};
+  resolution.request_id = "id";
+  resolution.is_undoable = true;
+  EXPECT_EQ(Send(kA, resolution).value().resolved, 1u);
+  UndoAndRejoin();
+  EXPECT_EQ(UndoneAt(kA), Values());
+  cluster_.Run(kA, [&](Replica* replica) {
+    replica->Propose(resolution);
+    EXPECT_FALSE(replica->key_changes()->From(0).empty()) << "its answer has to wait for this commit";
+  });
+  EXPECT_EQ(recorder_.last_reply.value().resolved, 1u);
+}
+
 TEST_F(UndoTest, NodesWithDifferentFencesExchangeNoWrites) {
   SetFence(kB, 2);
   Put(kA, "a", "1");

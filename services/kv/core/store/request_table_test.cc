@@ -94,6 +94,21 @@ TEST_F(RequestTableTest, AppliesASmallerLimitAfterARestart) {
   EXPECT_TRUE(Has(table, "r8", 8));
 }
 
+TEST_F(RequestTableTest, AnAdoptedRequestIsTheNewestAndAForgottenOneStaysAway) {
+  RequestTable table("A", 3);
+  for (uint64_t i = 1; i <= 3; ++i) Record(&table, absl::StrCat("r", i), i);
+  WriteBatch batch;
+  table.Adopt(MakeRequest("r1", 1), &batch);
+  table.Adopt(MakeRequest("r4", 4), &batch);
+  table.ForgetOwnFrom(4, &batch);
+  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
+  RequestTable restarted("A", 3);
+  ASSERT_TRUE(restarted.Load(storage_).ok());
+  EXPECT_EQ(restarted.size(), 2u);
+  EXPECT_TRUE(Has(restarted, "r1", 1));
+  EXPECT_TRUE(Has(restarted, "r3", 3));
+}
+
 TEST_F(RequestTableTest, ReturnsDataLossForADamagedRecord) {
   WriteBatch batch;
   batch.Put(Space::kRequests, "12345678", "garbage");
