@@ -8,7 +8,11 @@
 namespace lamppost::kv::failover_sim {
 
 Clients::Clients(Cluster* cluster)
-    : cluster_(cluster), run_(&cluster->run), large_percent_(run_->random.Percent(40) ? 70 : 0) {
+    : cluster_(cluster),
+      run_(&cluster->run),
+      large_percent_(run_->random.Percent(40) ? 70 : 0),
+      retriers_(
+          cluster, [this] { return PauseUs(); }, [this] { return next_id_++; }) {
   for (size_t i = 0; i < run_->setup.clients; ++i) {
     clients_.push_back({.home = run_->random.Percent(70) ? i % run_->setup.nodes : kNoNode,
                         .read_percent = run_->random.Pick<uint64_t>({10, 30, 30, 100})});
@@ -22,6 +26,12 @@ void Clients::BeBusy(uint64_t duration_ms) {
   for (Client& client : clients_) {
     if (client.call == nullptr && !client.is_probe) Plan(&client, PauseUs());
   }
+  retriers_.Hurry();
+}
+
+void Clients::Stop() {
+  is_stopped_ = true;
+  retriers_.Stop();
 }
 
 void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
@@ -64,11 +74,7 @@ void Clients::Send(Client* client) {
   run_->Log("client sends ", ToText(*call), " to ", NodeId(client->connection->ends[kAcceptor].node));
   const auto on_reply = [this, client, call](std::optional<std::string> reply) {
     run_->Log("client gets for #", call->id, ": ", reply.value_or("an error"));
-    call->reply = std::move(reply);
-    call->is_reply_late = !run_->KeepsPromises();
-    if (call->reply) {
-      for (const oracle::WriteId id : call->recorded_writes) cluster_->oracle.Acknowledge(id);
-    }
+    if (reply) Acknowledge(*std::move(reply), call.get(), cluster_);
     client->call = nullptr;
     client->is_served |= call->reply.has_value() || call->has_met_limit;
     if (client->is_probe) return Disconnect(client);
@@ -139,9 +145,8 @@ void Clients::RestoreLosers(Node* node) {
   const std::string key = run_->random.Pick(kRedisKeys);
   Proposal proposal;
   proposal.resolution_request = {.key = key, .loser = std::nullopt, .keep = Resolution::kLoserKept};
-  node->Propose(std::move(proposal), [this, key](const absl::StatusOr<WriteResult>& result) {
-    if (!result.ok()) return;
-    run_->Log("client restores the losers of ", key, " as ", ToString(result->version));
+  SendOnce(std::move(proposal), node, [this, key](const WriteResult& result) {
+    run_->Log("client restores the losers of ", key, " as ", ToString(result.version));
     run_->Count("event a client restores losers");
   });
 }
@@ -159,12 +164,24 @@ void Clients::Burst(Node* node, Patience patience) {
 void Clients::Put(Node* node, const std::string& key, const std::string& value, Patience patience) {
   Proposal proposal;
   proposal.operations.emplace_back(key, action::Put{{Value::Kind::kText, value}});
-  node->Propose(
-      std::move(proposal),
-      [this, key](const absl::StatusOr<WriteResult>& result) {
-        if (result.ok() && key.front() == 'g') grpc_keys_.push_back(key);
-      },
-      patience);
+  const auto on_success = [this, key](const WriteResult&) {
+    if (key.front() == 'g') grpc_keys_.push_back(key);
+  };
+  if (patience == Patience::kWaits) return SendOnce(std::move(proposal), node, on_success);
+  const auto on_reply = [on_success](const absl::StatusOr<WriteResult>& result) {
+    if (result.ok()) on_success(*result);
+  };
+  node->Propose(std::move(proposal), on_reply, patience);
+}
+
+void Clients::SendOnce(Proposal proposal, Node* node, std::function<void(const WriteResult&)> on_success) {
+  const CallPtr call = std::make_shared<Call>();
+  call->id = next_id_++;
+  call->request = std::move(proposal);
+  const auto on_end = [call, on_success = std::move(on_success)] {
+    if (call->reply) on_success(*call->result);
+  };
+  SendRequest(call, node, /*timeout_ms=*/2000, on_end, cluster_);
 }
 
 }  // namespace lamppost::kv::failover_sim

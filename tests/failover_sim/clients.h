@@ -1,4 +1,4 @@
-// The simulated applications: Redis clients, which connect to any node, and a gRPC client.
+// The simulated applications: Redis clients and gRPC clients, which connect to any node.
 //
 // They are busy around the beginning and the end of a fault, and slow in between, which keeps runs short.
 //
@@ -8,12 +8,14 @@
 
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "tests/failover_sim/command.h"
 #include "tests/failover_sim/network.h"
 #include "tests/failover_sim/node.h"
+#include "tests/failover_sim/retriers.h"
 
 namespace lamppost::kv::failover_sim {
 
@@ -25,11 +27,12 @@ class Clients {
   // Checks that a new connection to the node gets a write done within the limit. With kNoNode, one node
   // suffices. It begins within the first half of that time. slow_ms: further time for its call.
   void Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms = 0);
-  // Writes more over gRPC than a small backlog holds, within kBurstMs.
+  // Writes more than a small backlog holds, within kBurstMs. Writes that cannot wait are the node's own.
   void Burst(Node* node, Patience patience);
   static constexpr uint64_t kBurstMs = 48;
-  void Stop() { is_stopped_ = true; }
-  // The keys of the gRPC client's acknowledged writes. No other write changes them.
+  void Stop();
+  const Retriers& retriers() const { return retriers_; }
+  // The keys of the acknowledged Puts over gRPC. No other write changes them.
   const std::vector<std::string>& grpc_keys() const { return grpc_keys_; }
 
  private:
@@ -51,6 +54,8 @@ class Clients {
   void WriteOverGrpc();
   void RestoreLosers(Node* node);
   void Put(Node* node, const std::string& key, const std::string& value, Patience patience);
+  // Makes one attempt, without a request id.
+  void SendOnce(Proposal proposal, Node* node, std::function<void(const WriteResult&)> on_success);
 
   Cluster* const cluster_;
   Run* const run_;
@@ -60,6 +65,7 @@ class Clients {
   uint64_t next_id_ = 1;
   uint64_t busy_until_ms_ = 0;
   bool is_stopped_ = false;
+  Retriers retriers_;
 };
 
 }  // namespace lamppost::kv::failover_sim

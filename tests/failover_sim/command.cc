@@ -170,7 +170,8 @@ void AddTo(int64_t amount, std::string* number) {
 }  // namespace
 
 bool Call::IsReadOnly() const {
-  return std::ranges::all_of(commands, [](const Command& command) { return command.kind == Kind::kGet; });
+  return !request &&
+         std::ranges::all_of(commands, [](const Command& command) { return command.kind == Kind::kGet; });
 }
 
 Command DrawCommand(const std::string& value, sim::Random* random) {
@@ -221,6 +222,7 @@ std::string ToText(const Call& call) {
                                     "DEL",     "BLINDDEL", "RENAME",   "ADD",   "ADDMANY", "REMOVE",
                                     "DELIVER", "ACK",      "TRANSFER", "REAP"};
   std::string text = absl::StrCat("#", call.id);
+  if (call.request) absl::StrAppend(&text, " GRPC ", call.request->request_id);
   for (const Command& command : call.commands) {
     absl::StrAppend(&text, " ", kNames[static_cast<size_t>(command.kind)], " ", command.key, command.field);
     if (command.ttl_ms != 0) absl::StrAppend(&text, " PX ", command.ttl_ms);

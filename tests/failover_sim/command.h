@@ -11,6 +11,8 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/statusor.h"
+#include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/transaction.h"
 #include "tests/failover_sim/run.h"
 #include "tests/oracle/oracle.h"
@@ -59,7 +61,7 @@ struct Command {
   uint64_t ttl_ms = 0;  // 0: none.
 };
 
-// One request of a client: a command, or the commands of an EXEC.
+// One request of a client: a command, the commands of an EXEC, or an attempt of a write over gRPC.
 struct Call {
   uint64_t id = 0;
   std::vector<Command> commands;
@@ -71,6 +73,11 @@ struct Call {
   bool is_stale = false;             // It has waited at a node throughout a hang of more than 3 s.
   bool has_met_limit = false;        // It has failed with OOM, and the visible keys did exceed the limit.
   std::vector<oracle::WriteId> recorded_writes = {};  // Set by its commit.
+  // A write over gRPC has no commands, and its reply is empty.
+  std::optional<Proposal> request = {};
+  absl::StatusOr<WriteResult> result =
+      absl::UnknownError("it has not run");  // Set when the node has run or replayed it.
+  bool is_answered = false;                  // Its client has received a reply or an error.
 
   bool IsReadOnly() const;
 };

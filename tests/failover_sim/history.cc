@@ -35,7 +35,8 @@ bool History::IsUnacknowledged(const Timestamp& write) const {
 
 bool History::Reaps(const Timestamp& write) const {
   const auto writer = writers_.find(write);
-  return writer != writers_.end() && writer->second->commands.front().kind == Command::Kind::kReap;
+  return writer != writers_.end() && !writer->second->request &&
+         writer->second->commands.front().kind == Command::Kind::kReap;
 }
 
 bool History::Renames(const Timestamp& write, const std::string& key) const {

@@ -32,11 +32,11 @@ class History {
  public:
   // After Run::EndPromises, calls no longer count for Check.
   void Add(Execution execution, const Run& run);
-  // Whether `writes` covers a Redis write that `kept` lacks.
+  // Whether `writes` covers a client's write that `kept` lacks.
   bool HasWriteIn(const VersionVector& writes, const VersionVector& kept) const;
   // Whether the write is that of a call without a reply so far.
   bool IsUnacknowledged(const Timestamp& write) const;
-  bool IsOfRedisClient(const Timestamp& write) const { return writers_.contains(write); }
+  bool IsOfClient(const Timestamp& write) const { return writers_.contains(write); }
   // Whether the write is the tombstone of an expired value.
   bool Reaps(const Timestamp& write) const;
   bool Renames(const Timestamp& write, const std::string& key) const;

@@ -93,6 +93,7 @@ sim::MutationTable FailoverMutations() {
       {"ended-elements-vanish", {"oracle"}},
       {"losing-elements-vanish", {"oracle"}},
       {"overwritten-elements-vanish", {"oracle"}},
+      {"retry-runs-in-cut", {"once"}},
       {"claim-unnamed", {"linearizable"}, kWitnessSeeds + 1},
       {"claim-absent", {"linearizable"}, kWitnessSeeds + 1},
       {"read-wins-claim", {"linearizable"}, kWitnessSeeds + 1},
@@ -106,6 +107,9 @@ sim::MutationTable FailoverMutations() {
       {"reply-without-claim", {"linearizable"}, kWitnessSeeds + 1},
       {"gives-up-without-claim", {"linearizable"}, kWitnessSeeds + 1},
       {"loss-goes-unnoticed", {"asks"}, kWitnessSeeds + 1},
+      {"undo-keeps-ids", {"once"}, kWitnessSeeds + 1},
+      {"retry-not-held", {"once"}, kWitnessSeeds + 1},
+      {"catch-up-skips-ids", {"once"}, kWitnessSeeds + 1},
   };
   return table;
 }

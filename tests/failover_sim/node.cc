@@ -289,6 +289,25 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
       Patience::kWaits, /*is_long=*/run_->setup.weather == Weather::kChaos && call->id % 32 == 0);
 }
 
+void Node::ProposeRequest(const CallPtr& call, uint64_t route_version,
+                          std::function<void(std::optional<std::string>)> on_reply) {
+  Proposal proposal = *call->request;
+  proposal.id = next_proposal_++;
+  proposal.is_undoable = proposal.shows_version = true;
+  call->keys = KeysOf(proposal);
+  const auto answer = [on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
+    on_reply(result.ok() ? std::make_optional<std::string>() : std::nullopt);
+  };
+  waiters_[proposal.id] = {.on_reply = answer,
+                           .operations = proposal.operations,
+                           .is_resolution = proposal.resolution_request.has_value(),
+                           .request = Execution{call, Tenure(route_version)}};
+  Enqueue(0, [this, route_version, proposal = std::move(proposal)]() mutable {
+    if (replica_->IsCongested()) run_->Count("event a write waits for the backlog");
+    node_->Propose({.proposal = std::move(proposal), .route_version = route_version});
+  });
+}
+
 bool Node::CheckLimitIsExceeded(const std::string& check, const std::string& action, uint64_t visible_bytes) {
   run_->Count(absl::StrCat("event a node ", action, " at the limit"));
   const uint64_t limit_bytes = run_->setup.eviction.live_bytes_max;
@@ -418,6 +437,7 @@ void Node::StageGroup() {
   if (!is_first_group_) FeedFailover();
   const uint64_t undone_keys = failover_->status().undone_keys;
   output_ = node_->Stage();
+  NoteRequests();
   has_undone_ |= failover_->status().undone_keys > undone_keys;
   route_->AddCommit(*node_);
   published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
@@ -434,6 +454,20 @@ void Node::StageGroup() {
     was_latest_before_commit_.reset();
     EndCommit();
   });
+}
+
+void Node::NoteRequests() {
+  for (const Reply& reply : output_->replies) {
+    const std::optional<Execution>& request = waiters_.at(reply.id).request;
+    if (!request) continue;
+    request->call->result = reply.result;
+    if (!reply.result.ok()) continue;
+    if (reply.result->replayed) {
+      request->call->write = reply.result->version;
+    } else {
+      executions_[reply.id] = {request->call, request->tenure, group_unix_ms_};
+    }
+  }
 }
 
 void Node::SpendTimeOfCommit(Action next) {
@@ -525,7 +559,7 @@ void Node::RecordEviction(const Timestamp& write, const std::vector<std::string>
 void Node::RecordGroup() {
   oracle::Recorder& recorder = cluster_->recorder;
   for (const Reply& reply : output_->replies) {
-    if (!reply.result.ok()) continue;
+    if (!reply.result.ok() || reply.result->replayed) continue;
     Waiter& waiter = waiters_.at(reply.id);
     const Timestamp& version = reply.result->version;
     if (waiter.is_resolution) waiter.operations = recorder.OperationsOfResolution(index_, version);
@@ -806,10 +840,10 @@ void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t firs
     const bool is_expired_elsewhere = restored != after.end() && restored->second.replaces_expired &&
                                       restored->second.timestamp.origin.node_id != NodeId(index_);
     const bool is_merge = (!run_->KeepsPromises() || is_expired_elsewhere) && !version.amendments.empty() &&
-                          !cluster_->history.IsOfRedisClient(version.timestamp);
+                          !cluster_->history.IsOfClient(version.timestamp);
     const bool has_all_writes = run_->setup.has_witness ? run_->KeepsPromises() : run_->setup.KeepsDisks();
     if (has_all_writes && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
-      run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged Redis write"));
+      run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged write"));
     const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() && !version.IsHeader() &&
                          (restored == after.end() || restored->second.value != version.value);
     const auto keeps_it = [&key = key, &value = version.value](const Conflict& conflict) {

@@ -114,6 +114,9 @@ class Node {
   // Proposes a Redis call, which runs only in this route version. on_reply gets nothing after an error.
   void ProposeCall(const CallPtr& call, uint64_t route_version,
                    std::function<void(std::optional<std::string>)> on_reply);
+  // The same for a write over gRPC.
+  void ProposeRequest(const CallPtr& call, uint64_t route_version,
+                      std::function<void(std::optional<std::string>)> on_reply);
   // Runs a Redis call on the committed data, and returns its reply.
   std::string Read(const CallPtr& call);
   // Call it when the call leaves this node or runs here.
@@ -156,7 +159,8 @@ class Node {
     OnReply on_reply;
     std::vector<Operation> operations;  // Those of a transaction are known once it has run.
     bool is_resolution = false;
-    std::vector<oracle::WriteId> writes = {};  // Of a gRPC client, from its commit on.
+    std::vector<oracle::WriteId> writes = {};  // Of a write without a call, from its commit on.
+    std::optional<Execution> request = {};     // Set for a write over gRPC.
   };
   enum StreamKind { kSyncs, kHeartbeats };
 
@@ -175,6 +179,7 @@ class Node {
   // Lets time pass within a step, until `has_ended`.
   void Work(std::function<bool()> has_ended, std::optional<uint64_t> stuck_since_ms, Action next);
   void StageGroup();
+  void NoteRequests();
   void Reach(Moment moment, Action next);
   void SpendTimeOfCommit(Action next);
   void CommitGroup();

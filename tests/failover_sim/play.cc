@@ -79,6 +79,7 @@ void CheckData(Node* primary, const Clients& clients, Cluster* cluster) {
   const CallPtr call = std::make_shared<Call>();
   for (const char* const key : kRedisKeys) call->commands.push_back({.key = key});
   call->reply = primary->Read(call);
+  clients.retriers().CheckCounters(*primary);
   if (!cluster->run.setup.KeepsDisks()) return;
   const std::map<std::string, Version> values = ValuesOf(*primary);
   for (const std::string& key : clients.grpc_keys()) {

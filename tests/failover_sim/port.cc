@@ -1,7 +1,10 @@
 #include "tests/failover_sim/port.h"
 
 #include <algorithm>
+#include <memory>
 #include <utility>
+
+#include "services/common/error.h"
 
 namespace lamppost::kv::failover_sim {
 
@@ -23,6 +26,35 @@ void SendCall(const ConnectionPtr& connection, const CallPtr& call, OnCallReply 
     call->arrived_ms = cluster->run.now_ms();
     node->On(Thread::kPort, [=] { node->port()->Receive(id, call, on_reply); })();
   });
+}
+
+void Acknowledge(std::string reply, Call* call, Cluster* cluster) {
+  call->reply = std::move(reply);
+  call->is_reply_late = !cluster->run.KeepsPromises();
+  for (const oracle::WriteId id : call->recorded_writes) cluster->oracle.Acknowledge(id);
+}
+
+bool SendRequest(const CallPtr& call, Node* node, uint64_t timeout_ms, Action on_end, Cluster* cluster) {
+  const auto open = std::make_shared<ConnectionPtr>(ConnectToPort(kNoNode, node, cluster));
+  if (*open == nullptr) return false;
+  const Action end = [open, on_end = std::move(on_end), cluster] {
+    if (*open == nullptr) return;
+    cluster->network.Close(std::exchange(*open, nullptr), kOpener);
+    on_end();
+  };
+  const auto on_reply = [=](std::optional<std::string> reply) {
+    if (*open == nullptr) return;
+    cluster->run.Log("client gets for #", call->id, ": ",
+                     reply ? ToString(call->result->version) : ErrorReason(call->result.status()));
+    call->is_answered = true;
+    if (reply) Acknowledge(*std::move(reply), call.get(), cluster);
+    end();
+  };
+  cluster->run.Log("client sends ", ToText(*call), " to ", NodeId(node->index()));
+  (*open)->ends[kOpener].on_closed = end;
+  SendCall(*open, call, on_reply, cluster);
+  cluster->run.scheduler.AfterMs(timeout_ms, end);
+  return true;
 }
 
 void Port::Accept(const ConnectionPtr& connection, uint64_t opened_us) {
@@ -113,6 +145,8 @@ void Port::RunCall(uint64_t id, Session* session) {
   if (session->tunnel != nullptr) {
     node_->NoteWait(call.get());
     SendCall(session->tunnel, call, ReplyTo(id), cluster_);
+  } else if (call->request) {
+    node_->ProposeRequest(call, *session->route_version, ReplyTo(id));
   } else if (!call->IsReadOnly()) {
     node_->ProposeCall(call, *session->route_version, ReplyTo(id));
   } else {

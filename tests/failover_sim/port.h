@@ -1,4 +1,5 @@
-// A model of the Redis port. It does what services/kv/core/failover/route.h requires, and no more.
+// A model of the Redis port. It does what services/kv/core/failover/route.h requires, and no more. Writes
+// over gRPC follow the same rules, so they use it, too.
 //
 // A connection has at most one call at a time.
 //
@@ -24,6 +25,11 @@ using OnCallReply = std::function<void(std::optional<std::string>)>;
 // For a client or a tunnel. Returns null if the node is down or out of reach. from: kNoNode for a client.
 ConnectionPtr ConnectToPort(NodeIndex from, Node* node, Cluster* cluster);
 void SendCall(const ConnectionPtr& connection, const CallPtr& call, OnCallReply on_reply, Cluster* cluster);
+// Records that the client has received this reply.
+void Acknowledge(std::string reply, Call* call, Cluster* cluster);
+// Sends a write over gRPC on a connection of its own. on_end runs once, after the answer, the end of the
+// connection or the timeout. Returns false, and does nothing, if the node is down.
+bool SendRequest(const CallPtr& call, Node* node, uint64_t timeout_ms, Action on_end, Cluster* cluster);
 
 class Port {
  public:

@@ -26,6 +26,7 @@ Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   setup.has_short_disks = seed % 5 == 2 || seed % 5 == 4;
   if (seed % 5 == 2 || seed % 10 == 3) setup.eviction = DrawEviction(sim::Random(seed + 2));
   if (seed % 3 == 2) setup.undo_group_bytes = sim::Random(seed + 1).Pick<uint64_t>({1, 3000});
+  setup.retriers = seed % 7 < 4 ? 2 : 0;
   setup.has_long_undos = seed % 6 == 5;
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,

@@ -9,10 +9,11 @@
 // | steady       | 8: neither a node's return nor a fault of a replica disturbs the primary                 |
 // | complete     | when all nodes are in sync, also after a cut, the primary has all acknowledged writes    |
 // | asks         | the pair waits for an operator after the loss of the only named disk, and never in vain  |
-// | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
+// | undo         | only unacknowledged writes are undone, and the ledger keeps their values                 |
 // | sweep        | no write expires or is collected while it may be undone                                  |
 // | evicts       | only a primary that runs commands evicts, only beyond the limit, and by the policy       |
 // | grpc         | no acknowledged write of a gRPC client is lost                                           |
+// | once         | a write that is retried at any node takes effect once, and returns its first result      |
 // | oracle       | no acknowledged value, element or increment vanishes; see tests/oracle/oracle.h          |
 // | repair       | the nodes never need a repair                                                            |
 // | converges    | after the faults: one primary, all nodes in sync, equal data, and empty undo logs        |
@@ -24,6 +25,9 @@
 // | lost disks    | A serves alone, and loses its disk. With interval, a power failure can do the same.    |
 // | old disk      | B gets an old copy of its disk while the record names it, and A dies before it notices |
 // | other witness | B restarts without its witness, and then A and B are cut                               |
+//
+// `once` applies whenever `linearizable` does. Without a witness, it also applies to cuts until a disk loses
+// writes. A write must then count once, but need not see the writes of the other side.
 //
 // For `serves`, a write must succeed. It may fail with OOM only while the keys that its client can see exceed
 // the limit. The simulator measures these keys itself.
@@ -79,6 +83,7 @@ struct Setup {
   bool has_witness = false;
   Weather weather = Weather::kPromised;
   size_t clients = 3;
+  size_t retriers = 0;  // See retriers.h.
   // If set, the clients call at the same moments, mostly on this collection, and the drivers gather their
   // inputs. So calls share events.
   const char* crowded_key = nullptr;

@@ -19,12 +19,14 @@ grep -q 'writes in ledger' <<<"$counts"
 grep -q 'a client restores losers' <<<"$counts"
 grep -q 'a node rejects a write at the limit' <<<"$counts"
 grep -q 'both nodes give each other up' <<<"$counts"
+grep -q 'a retry may have run elsewhere' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
 "$1" --first 4227 --seeds 1 # A member that is given up has sent the header of a set, but not its elements.
 counts=$("$1" --witness --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'check undo' <<<"$counts"
+grep -q 'a retry gets the first result' <<<"$counts"
 grep -q 'undo of an eviction' <<<"$counts"
 grep -q 'a node is forced' <<<"$counts"
 grep -q 'the only named disk is lost with writes' <<<"$counts"

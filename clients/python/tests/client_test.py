@@ -428,9 +428,9 @@ class PairTest(ServerTest):
         client = self.connect(primary, replica)
         self.assertEqual(client.increment("x"), 1)
         earlier_id = request_ids.NewId().for_increment("A")
-        with self.assertRaises(lamppost.OutcomeUnknown) as caught:
-            self.connect(replica, timeout_s=3).increment("x", request_id=earlier_id)
-        self.assertEqual(caught.exception.reason, "OUTCOME_UNKNOWN")
+        with self.assertRaises(lamppost.OutcomeUnknown):
+            self.connect(replica, timeout_s=1).increment("x", request_id=earlier_id)
+        self.assertEqual(client.get("x"), "1")
         primary.start()
         self.assertEqual(client.increment("x", request_id=earlier_id), 2)
 
