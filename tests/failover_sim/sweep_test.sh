@@ -24,6 +24,7 @@ grep -q 'a retry may have run elsewhere' <<<"$counts"
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
 "$1" --first 4227 --seeds 1 # A member that is given up has sent the header of a set, but not its elements.
+"$1" --first 402 --seeds 1 # A retry meets a primary that has its write only from an unfinished full Sync.
 counts=$("$1" --witness --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'check undo' <<<"$counts"
 grep -q 'a retry gets the first result' <<<"$counts"

@@ -30,11 +30,10 @@ absl::Status Precondition(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kFailedPrecondition, reason, message);
 }
 
-absl::Status OutcomeUnknown() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kOutcomeUnknown,
-                            "cannot run this retry: the other node may have run an earlier attempt, and this "
-                            "pair has no witness; retry when both nodes are in sync",
-                            500);
+absl::Status OutcomeUnknown(absl::string_view why) {
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kOutcomeUnknown,
+      absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
 // Whether a replica can have written this state. Each batch reserves the counters of its group, so no counter
@@ -352,13 +351,17 @@ void Replica::Write(Proposal&& proposal) {
 absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
   if (auto replayed = data_.requests()->Replay(tag)) {
+    // After a cut, a primary may be in the middle of a catch-up, whose end brings the complete result.
+    if (replayed->ok() && node_.fence() != 0 && !version_vector().Covers((*replayed)->version))
+      return OutcomeUnknown("this node has only a part of the first attempt");
     if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
     const absl::Status status = writer_.ReadForResult(proposal.operations.front(), &**replayed);
     return status.ok() ? *std::move(replayed) : status;
   }
   if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
-    if (proposal.may_have_run_elsewhere) return OutcomeUnknown();
+    if (proposal.may_have_run_elsewhere)
+      return OutcomeUnknown("the other node may have run an earlier attempt, and this pair has no witness");
   }
   if (proposal.transact) {
     const auto list_names = [&] { return writer_.ListNamesFor(&proposal, LeastCounter()); };
