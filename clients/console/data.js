@@ -191,7 +191,7 @@ export class DataTab {
       ),
       this.#condition &&
         !isPair(this.#page.state) &&
-        make('small', { id: 'no-lock' }, 'This is no lock: each node checks only its own copy, so two can succeed.'),
+        make('small', { id: 'no-lock' }, 'In a cluster, this is no lock: each node checks only its own copy.'),
     );
   }
 

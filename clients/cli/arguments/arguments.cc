@@ -165,7 +165,7 @@ A line can also set a whole map or set, as in load, or change one:
   {"event":"update_map","key":"x","put":{"a":"1"},"remove":["b"]}
   {"event":"update_map","key":"x","increment":{"n":5}}
   {"event":"update_set","key":"x","add":["a"],"remove":["b"]}
-A line can have a condition, which is no lock across nodes:
+A line can have a condition, which is no lock in a cluster:
   "if_absent":true, "if_present":true or "if_version":"17@A.1"
 A batch has 1 to 1000 lines with distinct keys; use load for more.)";
 
@@ -270,17 +270,17 @@ enum class Conditions { kVersion, kPresent, kAbsent };
 void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) {
   verb->add_option_function<std::string>(
           "--if-version", [raw](const std::string& version) { raw->if_version = version; },
-          "Write only if the key has VERSION, such as 17@A.1; no lock across nodes")
+          "Write only if the key has VERSION, such as 17@A.1; no lock in a cluster")
       ->type_name("VERSION");
   if (offered == Conditions::kVersion) return;
   verb->add_flag_callback(
           "--if-present", [raw] { raw->arguments.condition = client::IfPresent(); },
-          "Write only if the key has a value; no lock across nodes")
+          "Write only if the key has a value; no lock in a cluster")
       ->excludes("--if-version");
   if (offered == Conditions::kPresent) return;
   verb->add_flag_callback(
           "--if-absent", [raw] { raw->arguments.condition = client::IfAbsent(); },
-          "Write only if the key has no value; no lock across nodes")
+          "Write only if the key has no value; no lock in a cluster")
       ->excludes("--if-version", "--if-present");
 }
 
@@ -346,7 +346,7 @@ void AddExpiryVerbs(CLI::App* app, RawArguments* raw) {
   AddTtlOption(expire, "DURATION", "The time to live, such as 90s or 2h; 0 or less deletes the key", raw)
       ->required();
   expire->add_flag("--if-no-expiry", raw->arguments.if_no_expiry,
-                   "Keep the expiry if the key has one; no lock across nodes");
+                   "Keep the expiry if the key has one; no lock in a cluster");
   CLI::App* persist = AddKeyVerb(app, "persist", "Remove a key's expiry", raw);
   for (CLI::App* verb : {expire, persist}) {
     AddConditionOptions(verb, Conditions::kVersion, raw);
