@@ -523,8 +523,9 @@ class ClusterTest(NamespaceTest):
         self.wait_for("the other pod to be unready", lambda: not self.pod(1).is_ready)
         self.kubelet.held.remove(before.name)
         self.wait_for("a new pod", lambda: self.pod(0) is not before)
+        self.wait_for("the copy", lambda: self.status(1).get("converged") and self.status(1)["pair"].get("loss"))
+        self.kubelet.held = set()  # Only the witness can tell that the lost volume had no writes of its own.
         self.assert_converges(2)
-        self.kubelet.held = set()
         self.assert_protected()
 
     def check_disruption_budget(self, evicted=1, count=3):
