@@ -138,7 +138,7 @@ tests:
         alertname: LamppostUnprotected
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has a witness, but the loss of a node could stop the Redis service"}
+            exp_annotations: {summary: "a:1 has a witness, but the loss of a node could stop the service"}
   - name: LamppostUnprotected stays quiet
     interval: 1m
     input_series:

@@ -36,8 +36,8 @@ bool PublishedRoute::Serves(uint64_t now_ms) const {
 }
 
 void PublishedRoute::AddCommit(const RawNode& node) {
-  const Route independent;
-  AddCommit(node.StagedCommit(), node.failover() == nullptr ? independent : node.failover()->route());
+  const Route of_cluster;
+  AddCommit(node.StagedCommit(), node.failover() == nullptr ? of_cluster : node.failover()->route());
 }
 
 void PublishedRoute::Publish(const RawNode& node) {

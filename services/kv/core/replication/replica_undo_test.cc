@@ -390,8 +390,8 @@ class OwedWritesTest : public UndoTest {
   }
 
   State StoredState() const { return ReadState(cluster_.disk(kA)).value(); }
-  OwedWrites Owed(bool has_redis_port = true) const {
-    return OwedWrites::Of("A", StoredState(), StoredState(), has_redis_port);
+  OwedWrites Owed(bool is_pair = true) const {
+    return OwedWrites::Of("A", StoredState(), StoredState(), is_pair);
   }
   bool HasB(const OwedWrites& owed) const {
     return owed.AreHeldBy(cluster_.replica(kB).me(), cluster_.replica(kB).version_vector());
@@ -410,7 +410,6 @@ TEST_F(OwedWritesTest, ARedisWriteOfANodeThatServesAloneIsOwedUntilThePeerHasIt)
   EXPECT_TRUE(HasB(Owed()));
   Put(kA, "alone", "1");
   EXPECT_FALSE(HasB(Owed()));
-  EXPECT_FALSE(HasB(Owed(/*has_redis_port=*/false))) << "the node has restarted without its Redis port";
   SetFence(kA, 2);
   Settle();
   EXPECT_TRUE(HasB(Owed()));
@@ -436,7 +435,7 @@ TEST_F(OwedWritesTest, AReplicaOwesThePrimaryTheWritesThatItsBackupLacks) {
   Put(kB, "later", "1");
   Settle();
   EXPECT_FALSE(Owed().AreHeldBy(cluster_.replica(kB).me(), backup));
-  EXPECT_TRUE(Owed(/*has_redis_port=*/false).AreHeldBy(cluster_.replica(kB).me(), backup));
+  EXPECT_TRUE(Owed(/*is_pair=*/false).AreHeldBy(cluster_.replica(kB).me(), backup));
 }
 
 TEST_F(OwedWritesTest, RecordsRevealTheWritesThatAnOutdatedStateLacks) {

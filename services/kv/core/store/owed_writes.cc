@@ -9,7 +9,7 @@ namespace lamppost::kv {
 
 // A version vector also rises without writes, and the peer need not know of that.
 OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, const DataState& data,
-                          bool has_redis_port) {
+                          bool is_pair) {
   OwedWrites owed;
   owed.cluster_id = node.cluster_id;
   owed.unconfirmed = data.redis_writes;
@@ -17,7 +17,7 @@ OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, co
     owed.writes.Raise(origin, std::min(counter, data.final_redis_counter));
   for (const auto& [origin, counter] : data.version_vector) {
     const bool is_of_this_store = origin.node_id == node_id && origin.incarnation >= node.birth;
-    if (!is_of_this_store) owed.writes.Raise(origin, has_redis_port ? std::min(counter, data.max_write) : 0);
+    if (!is_of_this_store) owed.writes.Raise(origin, is_pair ? std::min(counter, data.max_write) : 0);
   }
   return owed;
 }

@@ -1,11 +1,11 @@
-// Says which writes a peer must have before a node may set its damaged store aside: all acknowledged Redis
-// writes. The state of the store is enough to tell, even if the writes themselves are unreadable.
+// Says which writes a peer must have before a node may set its damaged store aside: all acknowledged writes
+// of a pair. The state of the store is enough to tell, even if the writes themselves are unreadable.
 //
-// | a write of                                   | is owed                                            |
-// | this store's Redis port, not in the undo log | always                                             |
-// | this store's Redis port, in the undo log     | only if the peer may have confirmed it and lost it |
-// | this store's gRPC port                       | never; `lamppost rescue` finds it                  |
-// | another store                                | if the node has a Redis port                       |
+// | a write of                          | is owed                                            |
+// | a pair's store, not in the undo log | always                                             |
+// | a pair's store, in the undo log     | only if the peer may have confirmed it and lost it |
+// | a cluster's store                   | never; `lamppost rescue` finds it                  |
+// | another store                       | in a pair                                          |
 //
 // The in-sync set cannot tell. Suppose that A has served alone, and returns while B is the primary. A then
 // gets in sync, although B may never receive its writes.
@@ -25,7 +25,7 @@ namespace lamppost::kv {
 struct OwedWrites {
   // The writes of an open store, or of the latest readable state of a closed one.
   static OwedWrites Of(const std::string& node_id, const LocalState& node, const DataState& data,
-                       bool has_redis_port);
+                       bool is_pair);
 
   // Adds a record of Space::kData if it is later than `state`, the latest readable one.
   void AddLaterRecord(const DataState& state, absl::string_view key, absl::string_view record);
