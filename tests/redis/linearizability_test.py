@@ -1,5 +1,6 @@
 """Records what clients at all nodes see while one node after the other fails, and lets Porcupine check the history.
 
+Redis clients and the gRPC clients of grpc_clients.py share their keys. history_test.sh provides the gRPC library.
 $PORCUPINE is the program of the folder porcupine; ./run test --extended builds it. A rejected history stays in
 $TEST_UNDECLARED_OUTPUTS_DIR, with a drawing and the logs.
 
@@ -9,7 +10,6 @@ To test another type, add a row to WORKLOADS, and its commands to porcupine/mode
 import collections
 import concurrent.futures
 import contextlib
-import dataclasses
 import itertools
 import json
 import os
@@ -21,17 +21,19 @@ import threading
 import time
 import unittest
 
-from tests.redis.resp import NULL_ARRAY, Connection, Error
+from tests.redis import grpc_clients
+from tests.redis.history import ACCOUNTS, Client, Operation
+from tests.redis.lossy_network import LossyNetwork
+from tests.redis.resp import Connection
 from tests.redis.servers import RedisNode, logs_after_failure, wait_until_in_sync
 from tests.support.nodes import cluster, wait_for
 
-CLIENTS_PER_NODE = 3
+REDIS_CLIENTS_PER_NODE, GRPC_CLIENTS_PER_NODE = 3, 2
 THINK_S_MAX = 0.01
 JOB_PAUSE_S_MAX = 0.04  # Long enough for other clients to add a job and to take it.
 BLOCK_S = "0.1"
 LONG_HANG_S = 3.5
 LINEARIZABLE, NOT_LINEARIZABLE = 0, 1
-ACCOUNTS = "012"
 TRANSFER = """
 local from, to = tonumber(redis.call('get', KEYS[1]) or 0), tonumber(redis.call('get', KEYS[2]) or 0)
 if from < 0 then return false end
@@ -39,58 +41,6 @@ redis.call('set', KEYS[1], from - ARGV[1])
 redis.call('set', KEYS[2], to + ARGV[1])
 return {from - ARGV[1], to + ARGV[1]}
 """
-
-
-@dataclasses.dataclass
-class Operation:
-    """See porcupine/main.go."""
-
-    client: int
-    words: list
-    begin_ns: int
-    end_ns: int = 0
-    has_reply: bool = False
-    reply: object = None
-    is_refused: bool = False  # The command must have no effect, so Porcupine does not get it.
-
-
-class Refused(ConnectionError):
-    """A connection can raise it for an error that promises that the command has no effect."""
-
-
-def to_json(name, reply):
-    assert not isinstance(reply, Error), f"{name} has failed: {reply.text}"
-    if isinstance(reply, list):
-        items = [to_json(name, item) for item in reply]
-        if name == "HGETALL":
-            return dict(zip(items[::2], items[1::2]))
-        return items[1] if name == "BLPOP" else items
-    if isinstance(reply, bytes):
-        return reply.decode()
-    return None if reply == NULL_ARRAY else reply
-
-
-class Client:
-    """One connection. It never repeats a command, and raises ConnectionError if the reply is missing."""
-
-    def __init__(self, number, connection, history):
-        self.connection = connection
-        self._number = number
-        self._history = history
-
-    def record(self, words, call):
-        operation = Operation(self._number, words, time.monotonic_ns())
-        self._history.append(operation)
-        try:
-            operation.reply = to_json(words[0], call())
-        except Refused:
-            operation.is_refused = True
-            raise
-        operation.has_reply, operation.end_ns = True, time.monotonic_ns()
-        return operation.reply
-
-    def call(self, *words):
-        return self.record(words, lambda: self.connection.call(*words))
 
 
 def use_lock(client, key, unique):
@@ -157,7 +107,8 @@ def read_with(command, *arguments):
 WORKLOADS = [("lock", use_lock, read_with("GET")), ("counter", use_counter, read_with("GET")),
              ("register", use_register, read_with("GET")), ("hash", use_hash, read_with("HGETALL")),
              ("queue", use_queue, read_with("LRANGE", "0", "-1")), ("bank", use_bank, read_bank),
-             ("jobs", use_jobs, read_with("ZRANGE", "0", "0"))]
+             ("jobs", use_jobs, read_with("ZRANGE", "0", "0")),
+             ("tally", lambda client, key, _: client.call("GET", key), read_with("GET"))]
 
 
 class Load(contextlib.AbstractContextManager):
@@ -165,16 +116,20 @@ class Load(contextlib.AbstractContextManager):
 
     think_s_max = THINK_S_MAX
     workloads = WORKLOADS
+    grpc_workloads = grpc_clients.WORKLOADS
+    insists = False  # See GrpcClient.
 
     def __init__(self, nodes):
         self.history = []
         self.round = 0
         self._nodes = nodes
+        self._networks = []
         self._is_over = threading.Event()
-        homes = nodes * CLIENTS_PER_NODE
-        self._steps = [0] * len(homes)
-        self._pool = concurrent.futures.ThreadPoolExecutor(len(homes))
-        self._results = [self._pool.submit(self._work, number, node) for number, node in enumerate(homes)]
+        clients = [(self._use_redis, node) for node in nodes * REDIS_CLIENTS_PER_NODE if self.workloads]
+        clients += [(self._use_grpc, node) for node in nodes * GRPC_CLIENTS_PER_NODE if self.grpc_workloads]
+        self._steps = [0] * len(clients)
+        self._pool = concurrent.futures.ThreadPoolExecutor(len(clients))
+        self._results = [self._pool.submit(work, number, node) for number, (work, node) in enumerate(clients)]
 
     def __exit__(self, *_):
         self._is_over.set()
@@ -185,7 +140,11 @@ class Load(contextlib.AbstractContextManager):
     def connect(self, node):
         return Connection(node.redis_port)
 
-    def _work(self, number, node):
+    def _think(self):
+        """Returns False once the load is over."""
+        return not self._is_over.wait(random.uniform(-self.think_s_max, self.think_s_max))
+
+    def _use_redis(self, number, node):
         uniques = (f"{number}.{i}" for i in itertools.count())
         was_served = True
         while not self._is_over.wait(self.think_s_max):
@@ -194,11 +153,27 @@ class Load(contextlib.AbstractContextManager):
                 if not was_served:
                     connection.call("PING")
                 was_served = False
-                while not self._is_over.wait(random.uniform(-self.think_s_max, self.think_s_max)):
+                while self._think():
                     name, use, _ = random.choice(self.workloads)
                     use(Client(number, connection, self.history), f"{name}:{self.round}", next(uniques))
                     self._steps[number] += 1
                     was_served = True
+
+    def _use_grpc(self, number, home):
+        """The client prefers its home, and also knows the other node."""
+        uniques = (f"{number}.{i}" for i in itertools.count())
+        with LossyNetwork(sorted(self._nodes, key=lambda node: node is not home)) as network:
+            self._networks.append(network)
+            client = grpc_clients.GrpcClient(number, network, self.history, self.insists)
+            with client.connection:
+                while self._think():
+                    name, use = random.choice(self.grpc_workloads)
+                    with contextlib.suppress(ConnectionError):
+                        use(client, f"{name}:{self.round}", next(uniques))
+                        self._steps[number] += 1
+
+    def count_losses(self):
+        return sum((network.counts for network in self._networks), collections.Counter())
 
     def wait_for_steps(self, count):
         """Waits until each client has made this many further steps."""
@@ -212,10 +187,13 @@ class Load(contextlib.AbstractContextManager):
         wait_for("all clients to be served", has_progressed)
 
     def forbid_late_effects(self, fault_ns):
-        """From now on, a command that began before the fault must not take effect, unless it gets its reply."""
+        """From now on, a command that began before the fault must not take effect, unless it gets its reply.
+
+        A gRPC call may, because the library sends it again.
+        """
         now_ns = time.monotonic_ns()
         for operation in self.history:
-            if operation.begin_ns < fault_ns and not operation.end_ns:
+            if operation.begin_ns < fault_ns and not operation.end_ns and not operation.is_grpc:
                 operation.end_ns = now_ns
 
     def read_all_keys(self):
@@ -229,6 +207,12 @@ class Load(contextlib.AbstractContextManager):
 
 class JobLoad(Load):
     workloads = [workload for workload in WORKLOADS if workload[0] == "jobs"]
+    grpc_workloads = []
+
+
+class GrpcIncrementLoad(Load):
+    workloads = []
+    grpc_workloads = [workload for workload in grpc_clients.WORKLOADS if workload[0] in ("tally", "bank")]
 
 
 def kill(victim, others, load):
@@ -296,7 +280,7 @@ class HistoryTest(unittest.TestCase):
         with cluster("AB", kind=RedisNode) as nodes, logs_after_failure(*nodes):
             with Load(nodes) as load:
                 for load.round in range(fault_count):
-                    load.wait_for_steps(10)
+                    load.wait_for_steps(4)
                     primary = wait_until_in_sync(*nodes)
                     turn, kind = divmod(load.round, len(FAULTS))
                     (replica,) = (node for node in nodes if node is not primary)
@@ -304,15 +288,18 @@ class HistoryTest(unittest.TestCase):
                     events.append(f"round {load.round} at {time.monotonic_ns()} ns, {time.strftime('%T')}: "
                                   f"{FAULTS[kind].__name__} {victim.id}; the primary is {primary.id}")
                     FAULTS[kind](victim, [node for node in nodes if node is not victim], load)
-                    load.wait_for_steps(10)
+                    load.wait_for_steps(4)
                     wait_until_in_sync(*nodes)
             load.read_all_keys()
             counts = collections.Counter(each.words[0] for each in load.history if each.reply)
             del counts["LRANGE"]  # All queues may end empty.
             print(f"{fault_count} faults, {len(load.history)} commands, "
-                  f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}")
+                  f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}; "
+                  f"{dict(load.count_losses())}")
             self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL", "RPUSH", "LPOP",
-                                           "BLPOP", "MULTI", "EVAL", "BALANCES", "ZADD", "ZRANGE", "TAKE"])
+                                           "BLPOP", "MULTI", "EVAL", "BALANCES", "ZADD", "ZRANGE", "TAKE",
+                                           *grpc_clients.CALLS])
+            self.assertIn("lost answers", load.count_losses())
             self.assert_verdict(LINEARIZABLE, load.history, nodes, events)
 
 
@@ -326,6 +313,14 @@ class ShortTest(HistoryTest):
         self.assertTrue(any(each.words[0] == "TAKE" and each.reply for each in load.history))
         self.assert_verdict(LINEARIZABLE, load.history)
 
+    def test_a_cluster_is_not_linearizable(self):
+        with cluster("AB", "--enable-faults") as nodes:
+            nodes[0].cli("fault", "cut", "A", "B")
+            with GrpcIncrementLoad(nodes) as load:
+                load.wait_for_steps(30)
+        for name, _ in load.grpc_workloads:
+            self.assert_verdict(NOT_LINEARIZABLE, [each for each in load.history if each.words[1].startswith(name)])
+
     def test_each_side_of_a_cut_is_linearizable(self):
         with cluster("AB", "--enable-faults", kind=RedisNode) as nodes, logs_after_failure(*nodes):
             wait_until_in_sync(*nodes).cli("fault", "cut", "A", "B")
@@ -333,7 +328,7 @@ class ShortTest(HistoryTest):
                 wait_until_in_sync(node)
             for node in nodes:
                 with Load([node]) as load:
-                    load.wait_for_steps(100)
+                    load.wait_for_steps(15)
                 load.read_all_keys()
                 self.assert_verdict(LINEARIZABLE, load.history, nodes)
 

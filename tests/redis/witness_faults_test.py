@@ -2,6 +2,8 @@
 
 A round has one fault or several, and ends when the witness names both nodes again. The clients and the checker are
 those of linearizability_test.py. A test fails if the service pauses for SLACK_S longer than promised after one fault.
+
+The gRPC clients repeat each write until it is answered, so Porcupine knows of each one whether it has taken effect.
 """
 
 import collections
@@ -14,7 +16,9 @@ import threading
 import time
 
 from tests.redis.failover_test import SLACK_S
-from tests.redis.linearizability_test import LINEARIZABLE, NOT_LINEARIZABLE, HistoryTest, Load, Refused
+from tests.redis.grpc_clients import CALLS
+from tests.redis.history import Refused
+from tests.redis.linearizability_test import LINEARIZABLE, NOT_LINEARIZABLE, HistoryTest, Load
 from tests.redis.resp import Connection, is_refusal
 from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.support.nodes import wait_for
@@ -33,6 +37,7 @@ class RefusableConnection(Connection):
 
 class LightLoad(Load):
     think_s_max = 0.2
+    insists = True
 
     def connect(self, node):
         return RefusableConnection(node.redis_port, host=node.host)
@@ -45,6 +50,12 @@ class LightLoad(Load):
     def longest_pause_s(self, begin_ns):
         times_ns = sorted([begin_ns, *(each.end_ns for each in self.writes_since(begin_ns))])
         return max(later - earlier for earlier, later in itertools.pairwise(times_ns)) / 1e9
+
+
+class RedisLoad(LightLoad):
+    """gRPC keeps its threads, and they stay in their network namespace. So only one test of a process can use it."""
+
+    grpc_workloads = []
 
 
 # Each fault is a context, and gets the router and its servers.
@@ -201,11 +212,11 @@ def count_faults(plan):
 
 
 class FaultsTest(HistoryTest):
-    def run_plan(self, plan, verdict, **settings):
-        """Returns the longest pause of each round with one fault, and the description of that round."""
+    def run_plan(self, plan, kind_of_load, verdict, **settings):
+        """Returns the load, and for each round with one fault its longest pause and its description."""
         events, pauses = [], []
         with three_hosts(**settings) as (a, b, w, router):
-            with LightLoad([a, b]) as load:
+            with kind_of_load([a, b]) as load:
                 primary = a
                 for load.round, each in enumerate(plan):
                     begin_ns = time.monotonic_ns()
@@ -221,12 +232,23 @@ class FaultsTest(HistoryTest):
             load.read_all_keys()
             outcomes = collections.Counter("refused" if each.is_refused else "answered" if each.has_reply
                                            else "unanswered" for each in load.history)
-            print(f"{count_faults(plan)} faults in {len(plan)} rounds; commands: {dict(outcomes)}")
+            print(f"{count_faults(plan)} faults in {len(plan)} rounds; commands: {dict(outcomes)}; "
+                  f"{dict(load.count_losses())}")
             self.assert_verdict(verdict, load.history, [a, b, w], events)
-        return pauses
+        return load, pauses
+
+    def assert_increments_count_once(self, load):
+        tallies = [each for each in load.history if each.words[1].startswith("tally") and each.has_reply]
+        last_values = {each.words[1]: int(each.reply) for each in tallies if each.words[0] == "GET" and each.reply}
+        self.assertEqual(last_values, collections.Counter(each.words[1] for each in tallies if each.is_grpc))
+        print(f"{sum(last_values.values())} increments of the tally have counted once")
 
     def check_with_witness(self, plan):
-        pauses = sorted(self.run_plan(plan, LINEARIZABLE), reverse=True)
+        load, pauses = self.run_plan(plan, LightLoad, LINEARIZABLE)
+        self.assertCountEqual({each.words[0] for each in load.history if each.is_grpc and each.reply}, CALLS)
+        self.assertIn("moved retries", load.count_losses())
+        self.assert_increments_count_once(load)
+        pauses.sort(reverse=True)
         print(f"the longest pauses after one fault; promised: {PAUSE_S_MAX} s")
         for pause_s, event in pauses[:5]:
             print(f"{pause_s:.2f} s in {event}")
@@ -239,7 +261,7 @@ class ShortTest(FaultsTest):
 
     def test_the_same_run_without_the_witness_is_not_linearizable(self):
         """No later round can repair a history, so the first rounds of both plans suffice."""
-        self.run_plan(SHORT_PLAN[:2], NOT_LINEARIZABLE, has_witness=False)
+        self.run_plan(SHORT_PLAN[:2], RedisLoad, NOT_LINEARIZABLE, has_witness=False)
 
 
 class LongTest(FaultsTest):

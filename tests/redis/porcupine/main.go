@@ -1,4 +1,4 @@
-// Checks with Porcupine that a history of Redis commands is linearizable. ../linearizability_test.py records it.
+// Checks with Porcupine that a history of Redis commands and gRPC calls is linearizable. ../history.py records it.
 //
 //	usage: porcupine FOLDER < HISTORY
 //

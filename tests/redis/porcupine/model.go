@@ -1,4 +1,5 @@
-// The model of one key of Redis, or of one bank: three keys that commands use together.
+// The model of one key, or of one bank: three keys that commands use together. Names in capitals are commands of
+// Redis, and the others are calls of ../grpc_clients.py.
 // To check another type, add a field to value, and its commands to execute.
 package main
 
@@ -35,7 +36,7 @@ func integer(text string) int {
 // execute returns the value after the command, and the reply in the types of encoding/json.
 func execute(old value, name string, arguments []string) (value, any) {
 	switch name {
-	case "GET":
+	case "GET", "Get":
 		if !old.exists() {
 			return old, nil
 		}
@@ -45,7 +46,21 @@ func execute(old value, name string, arguments []string) (value, any) {
 			return old, nil
 		}
 		return value{text: arguments[0]}, "OK"
-	case "INCR":
+	case "Put":
+		return value{text: arguments[0]}, true
+	case "PutIfAbsent":
+		if old.exists() {
+			return old, false
+		}
+		return value{text: arguments[0]}, true
+	case "PutIfVersion": // The version is that of the first argument. No value is written twice.
+		if old.text != arguments[0] {
+			return old, false
+		}
+		return value{text: arguments[1]}, true
+	case "DeleteIfPresent":
+		return value{}, old.exists()
+	case "INCR", "Increment":
 		number := integer(old.text)
 		return value{text: strconv.Itoa(number + 1)}, float64(number + 1)
 	case "EXEC": // WATCH, a GET that has returned the first argument, and a transaction that sets the second.
@@ -55,11 +70,11 @@ func execute(old value, name string, arguments []string) (value, any) {
 		return value{text: arguments[1]}, []any{"OK"}
 	case "DEL":
 		return value{}, count(old.exists())
-	case "HSET":
+	case "HSET", "UpdateMap":
 		fields := copyOf(old.fields)
 		fields[arguments[0]] = arguments[1]
 		return value{fields: fields}, count(len(fields) > len(old.fields))
-	case "HGETALL":
+	case "HGETALL", "GetMap":
 		return old, copyOf(old.fields)
 	case "RPUSH":
 		queue := append(append([]any{}, old.queue...), arguments[0])
@@ -85,7 +100,7 @@ func execute(old value, name string, arguments []string) (value, any) {
 			return old, nil
 		}
 		return value{jobs: old.jobs[1:]}, []any{count(true)}
-	case "MULTI", "EVAL": // A transfer. The arguments are two accounts and the amount.
+	case "MULTI", "EVAL", "Write": // A transfer. The arguments are two accounts and the amount.
 		from, to, amount := integer(arguments[0]), integer(arguments[1]), integer(arguments[2])
 		if name == "EVAL" && old.bank[from] < 0 { // The script refuses an overdrawn account.
 			return old, nil
@@ -93,8 +108,11 @@ func execute(old value, name string, arguments []string) (value, any) {
 		bank := old.bank
 		bank[from] -= amount
 		bank[to] += amount
+		if name == "Write" { // The answer to a batch has no values.
+			return value{bank: bank}, true
+		}
 		return value{bank: bank}, []any{float64(bank[from]), float64(bank[to])}
-	case "BALANCES":
+	case "BALANCES", "Scan":
 		return old, []any{float64(old.bank[0]), float64(old.bank[1]), float64(old.bank[2])}
 	}
 	panic("the model lacks the command " + name)
