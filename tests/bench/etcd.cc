@@ -1,5 +1,6 @@
 #include "tests/bench/etcd.h"
 
+#include <algorithm>
 #include <chrono>
 #include <filesystem>
 #include <utility>
@@ -15,11 +16,62 @@ namespace lamppost::bench {
 namespace {
 
 constexpr int kMembers = 3;
+constexpr int kOperationsPerTransactionMax = 128;  // The default of --max-txn-ops.
+constexpr size_t kTransactionBytesMax = size_t{1} << 20;
 constexpr int64_t kLeaderDeadlineMs = 30'000;
 constexpr absl::Duration kEtcdStopLimit = absl::Seconds(30);
 
 std::string Url(int port) {
   return absl::StrCat("http://127.0.0.1:", port);
+}
+
+using EtcdStub = etcdserverpb::KV::Stub;
+
+void SetNextPut(const KeySpace& space, Random* random, etcdserverpb::PutRequest* request) {
+  request->set_key(KeyAt(random->Below(space.keys)));
+  std::string* value = request->mutable_value();
+  if (value->size() != space.value_bytes) *value = RandomValue(space.value_bytes, random);
+  (*value)[0] = static_cast<char>((*value)[0] + 1);
+}
+
+void SetNextGet(const KeySpace& space, Random* random, etcdserverpb::RangeRequest* request) {
+  request->set_key(KeyAt(random->Below(space.keys)));
+}
+
+void SetNextConditionalPut(const KeySpace& space, Random* random, etcdserverpb::TxnRequest* request) {
+  if (request->compare().empty()) {
+    request->add_compare()->set_result(etcdserverpb::Compare::GREATER);
+    request->add_success();
+  }
+  etcdserverpb::PutRequest* const put = request->mutable_success(0)->mutable_request_put();
+  SetNextPut(space, random, put);
+  request->mutable_compare(0)->set_key(put->key());
+}
+
+template <typename Request, typename Response>
+Lanes EtcdLanes(const Channels& channels, int lanes, const KeySpace& space,
+                typename UnaryLane<EtcdStub, Request, Response>::Method method,
+                void (*set_next)(const KeySpace&, Random*, Request*)) {
+  Lanes made;
+  for (int i = 0; i < lanes; ++i) {
+    auto next = [space, set_next, random = Random(static_cast<uint64_t>(i))](
+                    const Response&, Request* request) mutable { set_next(space, &random, request); };
+    made.emplace_back(new UnaryLane<EtcdStub, Request, Response>(
+        etcdserverpb::KV::NewStub(channels[static_cast<size_t>(i) % channels.size()]), method,
+        std::move(next)));
+  }
+  return made;
+}
+
+template <typename Request, typename Response>
+absl::Status CallEtcd(EtcdStub& stub,
+                      grpc::Status (EtcdStub::*method)(grpc::ClientContext*, const Request&, Response*),
+                      const Request& request, Response* response) {
+  grpc::ClientContext context;
+  context.set_deadline(std::chrono::system_clock::now() + std::chrono::minutes(1));
+  const grpc::Status status = (stub.*method)(&context, request, response);
+  return status.ok() ? absl::OkStatus()
+                     : absl::InternalError("a call to etcd failed: " + status.error_message());
 }
 
 }  // namespace
@@ -83,6 +135,7 @@ absl::Status EtcdCluster::FindLeader(const std::vector<int>& client_ports) {
       if (!status.ok() || response.leader() == 0 || response.leader() != response.header().member_id())
         continue;
       leader_target_ = target;
+      follower_target_ = absl::StrCat("127.0.0.1:", client_ports[(i + 1) % kMembers]);
       version_ = response.version();
       return absl::OkStatus();
     }
@@ -90,6 +143,34 @@ absl::Status EtcdCluster::FindLeader(const std::vector<int>& client_ports) {
   }
   return absl::DeadlineExceededError(
       absl::StrCat("etcd has no leader after ", kLeaderDeadlineMs, " ms; last error: ", last_error));
+}
+
+absl::Status EtcdCluster::Fill(const KeySpace& space) {
+  const std::unique_ptr<EtcdStub> stub = etcdserverpb::KV::NewStub(Connect(leader_target_, 1)[0]);
+  const int batch_size =
+      std::min(kOperationsPerTransactionMax, static_cast<int>(kTransactionBytesMax / space.value_bytes));
+  Random random(0);
+  etcdserverpb::TxnResponse written;
+  for (uint64_t key = 0; key < space.keys;) {
+    etcdserverpb::TxnRequest batch;
+    while (key < space.keys && batch.success_size() < batch_size) {
+      etcdserverpb::PutRequest* const put = batch.add_success()->mutable_request_put();
+      put->set_key(KeyAt(key++));
+      put->set_value(RandomValue(space.value_bytes, &random));
+    }
+    if (absl::Status status = CallEtcd(*stub, &EtcdStub::Txn, batch, &written); !status.ok()) return status;
+  }
+  // etcd reports neither a missing key nor a failed condition as an error, so the lanes would not notice
+  // them.
+  etcdserverpb::TxnRequest conditional_put;
+  etcdserverpb::RangeRequest get;
+  etcdserverpb::RangeResponse found;
+  SetNextConditionalPut(space, &random, &conditional_put);
+  SetNextGet(space, &random, &get);
+  absl::Status status = CallEtcd(*stub, &EtcdStub::Txn, conditional_put, &written);
+  if (status.ok()) status = CallEtcd(*stub, &EtcdStub::Range, get, &found);
+  if (!status.ok() || (written.succeeded() && found.kvs_size() == 1)) return status;
+  return absl::InternalError("etcd does not find the keys that it has stored");
 }
 
 double EtcdCluster::CpuSeconds() const {
@@ -105,22 +186,18 @@ absl::Status EtcdCluster::Stop() {
 }
 
 Lanes EtcdPutLanes(const Channels& channels, int lanes, const KeySpace& space) {
-  using Stub = etcdserverpb::KV::Stub;
-  using PutLane = UnaryLane<Stub, etcdserverpb::PutRequest, etcdserverpb::PutResponse>;
-  Lanes made;
-  for (int i = 0; i < lanes; ++i) {
-    auto next = [space, random = Random(static_cast<uint64_t>(i))](
-                    const etcdserverpb::PutResponse&, etcdserverpb::PutRequest* request) mutable {
-      request->set_key(KeyAt(random.Below(space.keys)));
-      std::string* value = request->mutable_value();
-      if (value->size() != space.value_bytes) *value = RandomValue(space.value_bytes, &random);
-      (*value)[0] = static_cast<char>((*value)[0] + 1);
-    };
-    made.emplace_back(
-        new PutLane(etcdserverpb::KV::NewStub(channels[static_cast<size_t>(i) % channels.size()]),
-                    &Stub::async::Put, std::move(next)));
-  }
-  return made;
+  return EtcdLanes<etcdserverpb::PutRequest, etcdserverpb::PutResponse>(channels, lanes, space,
+                                                                        &EtcdStub::async::Put, SetNextPut);
+}
+
+Lanes EtcdGetLanes(const Channels& channels, int lanes, const KeySpace& space) {
+  return EtcdLanes<etcdserverpb::RangeRequest, etcdserverpb::RangeResponse>(
+      channels, lanes, space, &EtcdStub::async::Range, SetNextGet);
+}
+
+Lanes EtcdConditionalPutLanes(const Channels& channels, int lanes, const KeySpace& space) {
+  return EtcdLanes<etcdserverpb::TxnRequest, etcdserverpb::TxnResponse>(
+      channels, lanes, space, &EtcdStub::async::Txn, SetNextConditionalPut);
 }
 
 }  // namespace lamppost::bench

@@ -48,11 +48,11 @@ void PutRandomValue(uint64_t field, Random* random, Update* update) {
 
 }  // namespace
 
-Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids) {
+Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids, PutIf condition) {
   Lanes made;
   for (int i = 0; i < lanes; ++i) {
     const uint64_t seed = NextSeed();
-    auto next = [space, ids, seed, calls = uint64_t{0}, random = Random(seed)](
+    auto next = [space, ids, condition, seed, calls = uint64_t{0}, random = Random(seed)](
                     const kv::v1::PutResponse& last, kv::v1::PutRequest* request) mutable {
       PassClockOn(last, request);
       request->set_key(KeyAt(random.Below(space.keys)));
@@ -63,6 +63,7 @@ Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, Reque
         (*value)[at] = static_cast<char>(calls >> (8 * at));
       }
       ++calls;
+      if (condition == PutIf::kKeyExists) request->mutable_condition()->set_exists(true);
       if (ids == RequestIds::kWith) {
         request->set_request_id(absl::StrCat(absl::Hex(Mix(seed), absl::kZeroPad16), "-", calls));
       }

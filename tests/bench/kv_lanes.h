@@ -15,6 +15,7 @@ namespace lamppost::bench {
 using Channels = std::vector<std::shared_ptr<grpc::Channel>>;
 
 enum class RequestIds { kWithout, kWith };
+enum class PutIf { kAlways, kKeyExists };
 
 struct KeySpace {
   uint64_t keys = 0;
@@ -27,7 +28,8 @@ struct MapSpace {
 };
 
 // The lanes share the channels evenly. Every request carries a clock, like those of real clients.
-Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids);
+Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids,
+               PutIf condition = PutIf::kAlways);
 // Uses other keys than the Puts, because their values are not integers.
 Lanes IncrementLanes(const Channels& channels, int lanes, const KeySpace& space);
 Lanes GetLanes(const Channels& channels, int lanes, const KeySpace& space);

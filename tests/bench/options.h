@@ -14,6 +14,7 @@ struct Parts {
   bool page = true;
   bool bullmq = true;
   bool backlog = true;
+  bool etcd = true;
   bool idle = true;
   bool put_sync = true;
   bool get = true;
@@ -23,7 +24,6 @@ struct Parts {
   bool maps = true;
   bool catch_up = true;
   bool churn = true;
-  bool etcd = true;
   bool redis = true;
   bool bulk_write = true;
   bool redis_protocol = true;

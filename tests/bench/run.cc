@@ -19,13 +19,13 @@
 #include "clients/cpp/bulk_writer.h"
 #include "clients/cpp/client.h"
 #include "services/common/address.h"
+#include "tests/bench/against_etcd.h"
 #include "tests/bench/application.h"
 #include "tests/bench/catch_up.h"
 #include "tests/bench/churn.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/collections.h"
 #include "tests/bench/commands.h"
-#include "tests/bench/etcd.h"
 #include "tests/bench/files.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/kv_lanes.h"
@@ -123,6 +123,7 @@ class Runner {
     if (!options_.baseline_program.empty()) return CompareWithBaseline();
     absl::Status status = MeasurePage();
     if (status.ok()) status = MeasureJobs();
+    if (status.ok()) status = CompareWithEtcd();
     if (status.ok()) status = MeasureIdle();
     if (status.ok()) status = StartEcho(own_program);
     if (status.ok()) status = MeasureSyncNodes();
@@ -208,14 +209,11 @@ class Runner {
 
   absl::Status MeasureSyncNodes() {
     const Parts& parts = options_.parts;
-    const std::string etcd = parts.etcd ? FindProgram("etcd") : "";
-    if (parts.etcd && etcd.empty()) report_->notes.push_back("etcd: skipped, because it is not installed");
-    if (!parts.put_sync && !parts.get && !parts.increment && etcd.empty()) return absl::OkStatus();
+    if (!parts.put_sync && !parts.get && !parts.increment) return absl::OkStatus();
     absl::Status status = StartNodes("sync", options_.nodes);
     if (status.ok() && parts.get) status = MeasureGets();
     if (status.ok() && parts.put_sync) status = MeasureSyncPuts();
     if (status.ok() && parts.increment) status = MeasureIncrements();
-    if (status.ok() && !etcd.empty()) status = CompareWithEtcd(etcd);
     if (status.ok()) status = nodes_->Stop();
     nodes_.reset();
     return status;
@@ -337,17 +335,15 @@ class Runner {
                             UpdateMapLanes(channels, options_.concurrency, space), *nodes_));
   }
 
-  absl::Status CompareWithEtcd(const std::string& program) {
-    PrintProgress("three etcd members");
-    auto etcd = EtcdCluster::Start(program, Path("etcd"));
-    if (!etcd.ok()) return etcd.status();
-    const Channels channels = Connect((*etcd)->leader_target(), options_.channels);
-    absl::Status status = Compare(LoadOf(absl::StrCat("etcd ", (*etcd)->version(), ", Put at the leader"),
-                                         EtcdPutLanes(channels, options_.concurrency, space_),
-                                         [&etcd] { return (*etcd)->CpuSeconds(); }),
-                                  NodePuts("Put, sync", *nodes_, RequestIds::kWithout));
-    status.Update((*etcd)->Stop());
-    return status;
+  absl::Status CompareWithEtcd() {
+    if (!options_.parts.etcd) return absl::OkStatus();
+    const std::string program = FindProgram("etcd");
+    if (program.empty()) {
+      report_->notes.push_back("etcd: skipped, because it is not installed");
+      return absl::OkStatus();
+    }
+    PrintProgress("a pair with a witness, and three members of etcd");
+    return MeasureAgainstEtcd(program, Path("against-etcd"), report_);
   }
 
   // Returns empty paths if Redis is not installed, or if no selected part needs it.
