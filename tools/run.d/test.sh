@@ -7,7 +7,7 @@
 # --extended adds the other steps that CI runs (about 30 minutes in all on 2 cores):
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and fail-overs
-#      of the Redis port, whose histories Porcupine checks
+#      of a pair, whose histories Porcupine checks
 #   4. the examples for C++ and Python of docs/clients.md; ./run demo
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
 #      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
