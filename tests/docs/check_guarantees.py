@@ -1,6 +1,7 @@
-"""Checks that each cell of the last table in docs/guarantees.md names a test, and that CI runs every named test.
+"""Checks that each cell of the last section of docs/guarantees.md names a test, and that CI runs every named test.
 
-A cell names tests with a link to their file. The text of the link is a part of CLASS.CASE, or of a script's name.
+A row begins with its promise in bold. A cell names tests with a link to their file. The text of the link is a part of
+CLASS.CASE, or of a script's name.
 
 usage: check_guarantees.py     in the project's directory; prints each offence; exit status 1 if there is any
 """
@@ -55,7 +56,7 @@ def runs(target, path, case):
 
 def offences_of(page):
     rows = [line.strip("|").split("|") for line in page.rpartition("\n## ")[2].splitlines()
-            if line.startswith("|")][2:]
+            if line.startswith("| **")]
     if not rows:
         yield "there is no table"
     for _, *cells in rows:

@@ -3,7 +3,7 @@
 A round has one fault or several, and ends when the witness names both nodes again. The clients and the checker are
 those of linearizability_test.py. A test fails if the service pauses for SLACK_S longer than promised after one fault.
 
-The gRPC clients repeat each write until it is answered, so Porcupine knows of each one whether it has taken effect.
+The gRPC clients repeat each write until it is answered, and each of their increments must count exactly once.
 """
 
 import collections
