@@ -502,7 +502,7 @@ class SetUpTest(WitnessTest):
         c = self.launch(DataNode(w.place, "C", "--peers", f"{a.url},{b.url}"))
         wait_for("C to listen", c.roles)
         answer = a.post("lamppost.kv.v1.AdminService/AddMember", address=c.url)
-        self.assertIn("one or two nodes", answer["message"])
+        self.assertIn("a pair has only two nodes", answer["message"])
         self.assert_after_recovery(a)
 
     def test_the_removal_of_the_peer_does_not_let_a_stale_node_serve(self):
