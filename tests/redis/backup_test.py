@@ -9,10 +9,13 @@ from tests.redis.servers import RedisNode, ServerTest, make_primary, wait_until_
 from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
 
+STATUS = "lamppost.kv.v1.KvService/Status"
+WITHOUT_PRIMARY = "NODE_STATE_JOINING", "NODE_STATE_UNRESPONSIVE"
+
 
 def stored_keys(node):
     """Includes the keys of unconfirmed writes."""
-    return int(node.post("lamppost.kv.v1.KvService/Status").get("keys", 0))
+    return int(node.post(STATUS).get("keys", 0))
 
 
 class BackupTest(ServerTest):
@@ -28,11 +31,12 @@ class BackupTest(ServerTest):
         return self.jobs_in(snapshot)
 
     def assert_refused(self, node):
-        result = subprocess.run([PROGRAMS.cli, "--node", node.address, "--retries", "0", "--attempt-timeout",
-                                 f"{TIMEOUT_S}s", "-o", "json", "snapshot", "save", self.folder() / "snapshot"],
-                                capture_output=True, text=True, check=False)
-        self.assertRegex(result.stderr, "NO_PRIMARY")
-        self.assertIn("save the snapshot at the other node", result.stderr)
+        """The command prints the first refusal, and then retries."""
+        with subprocess.Popen([PROGRAMS.cli, "--node", node.address, "--timeout", f"{TIMEOUT_S}s", "snapshot", "save",
+                               self.folder() / "snapshot"], stderr=subprocess.PIPE, text=True) as save:
+            is_refused = any("save the snapshot at the other node" in line for line in save.stderr)
+            save.kill()
+        self.assertTrue(is_refused)
 
     def test_only_a_node_with_unconfirmed_writes_refuses_while_it_may_not_serve(self):
         a, b, w, router = self.enterContext(three_hosts())
@@ -46,7 +50,7 @@ class BackupTest(ServerTest):
                 self.assertEqual(self.saved_jobs(b), [b"first", b"second"])
                 a.kill()
                 a.start()
-                wait_for("A to decide on its incarnation", lambda: a.log().count("continues as") > 0)
+                wait_for("A to start", lambda: a.post(STATUS).get("state") in WITHOUT_PRIMARY)
                 self.assert_refused(a)
                 a.kill()
             wait_until_in_sync(b)

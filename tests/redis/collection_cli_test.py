@@ -121,7 +121,6 @@ class RescueTest(ServerTest):
 
     def rescue(self):
         self.a.kill()
-        self.b.cli("fault", "clear")
         return self.b.json("rescue", self.a.data)
 
     def test_carries_all_additions_and_removals(self):

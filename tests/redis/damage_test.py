@@ -397,7 +397,7 @@ class WithWitnessTest(DamageTest):
                          [[b"101"], [b"101", b"0"], [[b"stream", [[b"101-0", [b"job", b"101"]]]]], 102])
 
         self.assertEqual(b.json("rescue", a.folder / "moved")["keys"], 0)
-        self.assertEqual(self.connect(a).pipeline(*work), [None, [], None, 103])
+        self.assertEqual(self.connect(a).pipeline("EXISTS list delayed", "INCR ids"), [0, 103])
 
     def test_the_peer_does_not_serve_without_writes_that_a_truncated_log_has_lost(self):
         a, b = self.start_hosts()

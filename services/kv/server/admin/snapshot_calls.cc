@@ -40,18 +40,21 @@ absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
                             1000);
 }
 
-// Whether the node's unconfirmed writes will be confirmed or undone without the help of an operator or of an
-// absent node. A primary that can do neither stops executing.
-bool IsSettling(const Replica& replica, const Route& route) {
-  if (replica.IsUndoing()) return replica.NextTimeoutMs() == 0;
-  return route.kind != Route::Kind::kWait && route.kind != Route::Kind::kRefuse;
+// Returns how long a call waits from now on for its unconfirmed writes, or nothing if they will be confirmed
+// or undone without the help of an operator or of an absent node. A primary that can do neither stops
+// executing.
+std::optional<absl::Duration> PatienceOf(const Replica& replica, const Route& route) {
+  if (replica.IsUndoing() && replica.NextTimeoutMs() == 0) return std::nullopt;
+  if (route.kind == Route::Kind::kWait) return kStreamSessionWaitMax;  // So that a client gets the reason.
+  if (route.kind == Route::Kind::kRefuse) return absl::ZeroDuration();
+  return std::nullopt;
 }
 
 absl::Status CannotConfirm() {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kNoPrimary,
                             "the node saves no snapshot: it has unconfirmed writes that may still be undone; "
                             "save the snapshot at the other node, or follow 'lamppost health'",
-                            1000);
+                            250);
 }
 
 }  // namespace
@@ -174,10 +177,11 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     }
     if (taken_ && taken_->last_counter < replica.FirstUnconfirmed()) return BeginSending();
     if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
+    const std::optional<absl::Duration> patience =
+        PatienceOf(replica, node_context_->driver()->route().route());
     const absl::Time now = absl::Now();
-    if (!refusal_due_ || IsSettling(replica, node_context_->driver()->route().route()))
-      refusal_due_ = now + kStreamSessionWaitMax;
-    if (now >= *refusal_due_) return Fail(CannotConfirm());
+    refusal_due_ = patience ? std::min(refusal_due_, now + *patience) : absl::InfiniteFuture();
+    if (now >= refusal_due_) return Fail(CannotConfirm());
     if (!calls_->Postpone(this)) Fail(ShuttingDown());
   }
 
@@ -236,7 +240,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   absl::StatusOr<VersionVector> session_;
   security::StreamAuthorizer authorizer_;
   std::optional<Taken> taken_;
-  std::optional<absl::Time> refusal_due_;  // Early enough for a client to get the reason.
+  absl::Time refusal_due_ = absl::InfiniteFuture();
   absl::Mutex mutex_;
   uint64_t begun_ms_ ABSL_GUARDED_BY(mutex_) = 0;         // When the sending began. 0: not yet.
   uint64_t last_message_ms_ ABSL_GUARDED_BY(mutex_) = 0;  // When the latest message was started.
