@@ -64,7 +64,10 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
 
     const Effect effect = EffectOf(spec.kind, end.reach, end.status);
     // If a write is known to be done, later errors do not change that.
-    const bool keeps_status = call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone;
+    // Nor does a node that is down explain more than its peer has.
+    const bool keeps_status =
+        (call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone) ||
+        (ErrorReason(call.status) == reasons::kOutcomeUnknown && end.reach == Reach::kNotSent);
     worst = call.attempts == 0 ? effect : std::max(worst, effect);
     const bool is_bound = spec.failover == Failover::kNever ||
                           (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);

@@ -81,8 +81,8 @@ class PairWithoutRedisTest(ServerTest):
             sent = int(self.a.post(KV + "Status")["clock"]["counter"]) + 1000
             answer = self.b.post(KV + method, clock={"counter": sent}, **request)
             self.assertEqual((answer["version"]["nodeId"], answer["clock"]["nodeId"]), ("A", "B"), answer)
-            # The events between them: B and A receive the request; A sends the response, and B receives it.
-            self.assertGreater(int(answer["version"]["counter"]), sent + 2)
+            # The events between them: A receives the request; A sends the response, and B receives it.
+            self.assertGreater(int(answer["version"]["counter"]), sent + 1)
             self.assertGreater(int(answer["clock"]["counter"]), int(answer["version"]["counter"]) + 2)
         keys = [entry["key"] for entry in self.b.post(KV + "Scan")["entries"]]
         self.assertEqual(keys, ["counter", "map", "set", "value"])
@@ -94,6 +94,20 @@ class PairWithoutRedisTest(ServerTest):
         self.assertEqual(reason_of(put(self.b, "key", "", clock={"counter": 2**63})), "CLOCK_TOO_FAR_AHEAD")
         resolution = self.b.post(ADMIN + "ResolveConflict", key="lock", keepWinner=True)
         self.assertEqual(reason_of(resolution), "CONFLICT_UNKNOWN")
+
+    def test_an_attempt_that_arrives_after_its_retry_gets_the_same_result(self):
+        take = {"key": "lock", "value": {"text": "late"}, "condition": {"exists": False}, "requestId": "take"}
+        put(self.a, "lock", "owner")
+        self.assertEqual(reason_of(self.a.post(KV + "Put", retry=True, **take)), "CONDITION_FAILED")
+        self.a.post(KV + "Delete", key="lock")
+        self.assertEqual(reason_of(self.b.post(KV + "Put", **take)), "CONDITION_FAILED")
+
+        shorten = {"key": "lock", "ttl": "60s", "requestId": "shorten"}
+        self.assertNotIn("found", self.a.post(KV + "Expire", retry=True, **shorten))
+        put(self.a, "lock", "next owner")
+        late = self.b.post(KV + "Expire", **shorten)
+        self.assertEqual((reason_of(late), late.get("found")), (None, None))
+        self.assertNotIn("expiresAt", self.a.post(KV + "Get", key="lock"))
 
     def test_large_values_and_bulk_writes_pass_the_replica(self):
         large = "x" * (1 << 20)

@@ -334,7 +334,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   AddIncrementOptions(incr, raw);
   incr->footer(
       "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"
-      "With --request-id, the command uses only the first node.");
+      "In a cluster, the command uses only the first node if it has --request-id.");
   CLI::App* write = app->add_subcommand("write", "Change several keys atomically");
   write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
   AddWriteOptions(write, raw);

@@ -209,7 +209,7 @@ void Driver::ConfirmRead(uint64_t route_version, const KeySet& keys,
   answers_.Hold({route_version, route_.CommitNumberFor(keys)},
                 [next = std::move(next)](UnconfirmedAnswers::Verdict verdict) mutable {
                   const bool is_lost = verdict == UnconfirmedAnswers::Verdict::kLost;
-                  next(is_lost ? NoPrimary("it is no longer the primary") : absl::OkStatus());
+                  next(is_lost ? NoPrimary("is no longer the primary") : absl::OkStatus());
                 });
 }
 
@@ -710,9 +710,11 @@ void Driver::SendReplies(const std::vector<Reply>& replies) {
 // counters, so it also waits for their reservation.
 void Driver::HoldAnswer(const AppliedWrite& write, const absl::StatusOr<WriteResult>& result) {
   auto answer = [this, waiter = write.waiter, bytes = write.bytes,
-                 result](UnconfirmedAnswers::Verdict verdict) {
+                 result = result](UnconfirmedAnswers::Verdict verdict) mutable {
     --unanswered_writes_;
     unanswered_bytes_ -= bytes;
+    if (result.ok() && result->version.counter != 0)
+      result->replicas = std::max(result->replicas, replica_->members().CountHolders(result->version));
     if (verdict == UnconfirmedAnswers::Verdict::kSend) return waiter->Done(result);
     waiter->Done(PrimaryLost("the node stopped being the primary before the write was confirmed"));
   };

@@ -26,11 +26,13 @@ namespace {
 
 constexpr char kProgram[] = "lamppost-kv";
 constexpr char kDescription[] =
-    R"(lamppost-kv: a node of a replicated key-value store that takes writes at any time.
+    R"(lamppost-kv: a node of a replicated key-value store.
 
-Example, a cluster of two nodes on this machine:
+A cluster of two nodes on this machine. Each takes writes at any time:
   lamppost-kv --id A --port 8000 --peers http://127.0.0.1:8001 &
-  lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &)";
+  lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &
+
+For exact locks and counters, make them a pair from their first start: add --witness URL or --pair to both.)";
 
 constexpr absl::Duration kDurationMax = absl::Hours(24 * 365);
 
@@ -501,7 +503,7 @@ absl::Status CheckFormerOptions(int argc, const char* const* argv) {
       {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT",
        "use --failover-timeout or LAMPPOST_KV_FAILOVER_TIMEOUT"},
       {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "use --failover-wait or LAMPPOST_KV_FAILOVER_WAIT"},
-      {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "remove it, because --redis-port implies --pair"},
+      {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "nodes with a Redis port are now always a pair; remove it"},
   };
   for (const auto& [option, variable, advice] : kFormer) {
     const bool has_option = std::any_of(argv, argv + argc, [name = option](absl::string_view word) {
@@ -580,7 +582,7 @@ absl::Status CheckPeersFitShape(const std::vector<Address>& peers, const Setting
   const size_t others = peers.size() - (std::ranges::any_of(peers, may_be_self) ? 1 : 0);
   if (!settings.failover || others <= 1) return absl::OkStatus();
   return UsageError(
-      "--peers lists more than one other node, but a pair has only two nodes: list only two, or run a "
+      "--peers lists more than one other node, but a pair has only two nodes: list only its peer, or run a "
       "cluster, without --pair, --witness and --redis-port");
 }
 

@@ -136,7 +136,7 @@ void RawNode::RunWaitingWrites() {
 
 void RawNode::Run(Write write) {
   if (write.route_version && (!Serves() || *write.route_version != failover_->route().version)) {
-    rejected_.push_back({write.proposal.id, NoPrimary("the primary is changing"), /*is_undoable=*/true});
+    rejected_.push_back({write.proposal.id, NoPrimary("is changing its role"), /*is_undoable=*/true});
     return;
   }
   if (write.proposal.is_undoable) ++undoable_writes_;

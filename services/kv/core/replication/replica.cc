@@ -53,9 +53,9 @@ absl::Status CheckShape(Shape stored, Shape wanted, const Membership& members) {
   return Precondition(
       reasons::kShapeMismatch,
       stored == Shape::kPair
-          ? "the data belongs to a pair, but the options describe a cluster; add --pair, or move the data to "
-            "a "
-            "new cluster with 'lamppost dump' and 'lamppost load'"
+          ? "the data belongs to a pair, but the options describe a cluster; add the pair's --witness, or "
+            "--pair if it has none, or move the data to a new cluster with 'lamppost dump' and 'lamppost "
+            "load'"
           : "the data belongs to a cluster with peers, but --pair, --witness or --redis-port describes a "
             "pair; "
             "remove those options, or move the data to a new pair with 'lamppost dump' and 'lamppost load'");

@@ -127,7 +127,9 @@ void BulkStream::Done(uint64_t number, const absl::StatusOr<WriteResult>& result
     absl::MutexLock lock(&mutex_);
     if (slots_.empty() || number < slots_.front().number || number > slots_.back().number) return;
     if (result.ok()) {
-      slots_[number - slots_.front().number].result = *result;
+      Slot& slot = slots_[number - slots_.front().number];
+      slot.result = *result;
+      slot.view = node_context_->driver()->published()->Now();
     } else {
       // Later batches get no answer. Replaces the status of EndWith, because this batch came first.
       Drop(number);
@@ -152,7 +154,7 @@ void BulkStream::OfferHeld() {
     Slot& slot = slots_[slots_.size() - held_];
     auto waiter = std::make_unique<Waiter>(shared_from_this(), slot.number);
     const absl::Status refusal =
-        node_context_->driver()->Offer(&*slot.proposal, slot.bytes, waiter.get(), slot.route_version);
+        node_context_->late_attempts()->Offer(&*slot.proposal, slot.bytes, waiter.get(), slot.route_version);
     if (refusal.ok()) {
       waiter.release();  // It deletes itself.
       slot.proposal.reset();
@@ -214,8 +216,7 @@ void BulkStream::Answer(Slot slot) {
   if (result.version.counter != 0) lamppost::ToProto(result.version, response.mutable_version());
   response.set_replayed(result.replayed);
   response.set_replicas(static_cast<uint32_t>(result.replicas));
-  FillWriteSession(node_context_->driver()->published()->Now(), std::move(slot.session), result.version,
-                   response.mutable_session());
+  FillWriteSession(*slot.view, std::move(slot.session), result.version, response.mutable_session());
   node_context_->Stamp(&response);
   out_ = node_context_->ResponseBytes(*context_, response);
   StartWrite(&out_);

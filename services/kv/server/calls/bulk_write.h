@@ -107,6 +107,8 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
     RouteVersion route_version;
     std::optional<Proposal> proposal;  // Set until the driver accepts it.
     std::optional<WriteResult> result;
+    // As of the result. By the time of the answer, a deposed primary may have published unconfirmed writes.
+    std::optional<PublishedVersionVectors::View> view;
   };
 
   BulkStream(const Limits& limits, NodeContext* node_context, BulkBudget* budget,

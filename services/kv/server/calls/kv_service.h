@@ -313,7 +313,9 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
     const uint64_t bytes = call->request().ByteSizeLong();
     auto* const waiter =
         new WriteCall<Call>(std::move(call), proposal.session, node_context->driver()->published());
-    node_context->driver()->Propose(std::move(proposal), bytes, waiter, *route_version);
+    const absl::Status refusal =
+        node_context->late_attempts()->Offer(&proposal, bytes, waiter, *route_version);
+    if (!refusal.ok()) waiter->Done(refusal);
   };
   const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
     constexpr size_t kWaitingBytesMax = 16 << 10;

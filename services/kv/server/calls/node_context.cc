@@ -15,7 +15,7 @@ absl::StatusOr<RouteVersion> NodeContext::CheckPrimary(Need need) const {
   const RouteVersion version = driver_->route().executing_version();
   if (!version) {
     const bool refuses = driver_->route().route().kind == Route::Kind::kRefuse;
-    return NoPrimary(refuses ? driver_->route().status()->detail : "it is waiting for a primary");
+    return NoPrimary(refuses ? driver_->route().status()->detail : "is waiting for a primary");
   }
   if (absl::Status status = CheckState(driver_->state(), need); !status.ok()) return status;
   return version;

@@ -93,8 +93,6 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
   }
 
  protected:
-  using Then = std::function<void(absl::StatusOr<Bytes>)>;
-
   // Authenticates the client, and prepares the call to the primary. Call it once, before it starts.
   absl::Status Open() {
     if (security::Gate* const gate = call_context_->gate()) {
@@ -103,7 +101,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     }
     call_context_->Trust(*context_);
     if (FindMetadata(*context_, kPassedOnKey))
-      return NoPrimary("it is not connected to the node that has passed the call on");
+      return NoPrimary("is not connected to the node that has passed the call on");
     if (absl::Status status = call_context_->CheckReader(*context_); !status.ok()) return status;
     absl::StatusOr<Seat> seat = proxy_->TakeSeat(shared_from_this(), method_.kind);
     if (!seat.ok()) return seat.status();
@@ -117,18 +115,17 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
 
   grpc::GenericStub Stub() const { return grpc::GenericStub(seat_.connection->channel); }
 
-  // These two call `then` on any thread, with the message for the next hop.
-  void ReceiveRequest(const Bytes& bytes, const Then& then) {
+  // Returns the request for the primary. A counter that is ahead of this node's stays in it, because only the
+  // primary knows whether the client may move the clock. This node then follows the response.
+  Bytes ReceiveRequest(const Bytes& bytes) {
     const StampedMessage request(bytes);
-    if (method_.only_reads && request.counter() == 0) return then(request.Unchanged());
+    if (method_.only_reads && request.counter() == 0) return request.Unchanged();
     if (!method_.only_reads || !is_stream()) are_responses_events_ = true;
-    call_context_->Admit(
-        {method_.descriptor->input_type(), request.counter()},
-        [request, then, call_context = call_context_](uint64_t counter) {
-          then(request.With(call_context->TimestampOf(counter)));
-        },
-        then);
+    const std::optional<uint64_t> counter =
+        call_context_->AdmitNow({method_.descriptor->input_type(), request.counter()});
+    return counter ? request.With(call_context_->TimestampOf(*counter)) : request.Unchanged();
   }
+  // Calls `then` on any thread, with the response for the client.
   void ReceiveResponse(const Bytes& bytes, const std::function<void(Bytes)>& then) {
     const StampedMessage response(bytes);
     if (!are_responses_events_) return then(response.Unchanged());
@@ -172,14 +169,18 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
   Context* const context_;  // Valid until Finish.
   const std::unique_ptr<grpc::ClientContext> primary_context_;
   absl::Mutex mutex_;
+  absl::Status refusal_ ABSL_GUARDED_BY(mutex_);  // Why this node has passed on no further request.
 
  private:
   virtual void Finish(const grpc::Status& status) = 0;
 
   // An error without a reason comes from gRPC, which does not tell whether the primary has got the request.
+  // An aborted stream may have lost responses, so its end must not seem to answer their requests.
   absl::Status ToOwnStatus(const absl::Status& status) {
-    if (status.ok() || !ErrorReason(status).empty() || absl::IsDeadlineExceeded(status)) return status;
     absl::MutexLock lock(&mutex_);
+    if (is_stream() && !abort_reason_.ok()) return abort_reason_;
+    if (status.ok()) return refusal_;
+    if (!ErrorReason(status).empty() || absl::IsDeadlineExceeded(status)) return status;
     if (!abort_reason_.ok()) return abort_reason_;
     return PrimaryLost(absl::StrCat("the connection to it has failed (", status.message(), ")"));
   }
@@ -196,19 +197,14 @@ class Proxy::UnaryCall : public Call {
       : Call(proxy, request, context), reactor_(context->DefaultReactor()), out_(out) {}
 
   grpc::ServerUnaryReactor* Begin(const Bytes& in) {
-    if (absl::Status status = Open(); !status.ok()) {
-      End(status);
-    } else {
-      ReceiveRequest(in, [this, self = shared_from_this()](absl::StatusOr<Bytes> request) {
-        request.ok() ? Send(*std::move(request)) : End(request.status());
-      });
-    }
+    const absl::Status status = Open();
+    status.ok() ? Send(in) : End(status);
     return reactor_;
   }
 
  private:
-  void Send(Bytes request) {
-    request_ = std::move(request);
+  void Send(const Bytes& in) {
+    request_ = ReceiveRequest(in);
     Stub().UnaryCall(primary_context_.get(), method_.path, grpc::StubOptions(), &request_, &response_,
                      [this, self = shared_from_this()](const grpc::Status& status) {
                        if (!status.ok()) return EndAsPrimary(status);
@@ -280,16 +276,14 @@ class Proxy::Stream : public Call, public Reactor {
     return true;
   }
 
-  // Call these only while the client's call lasts.
+  // A client that has lost its credentials still gets the answers to its earlier requests.
   void SendRequest(const Bytes& bytes) {
-    ReceiveRequest(bytes, [this, self = shared_from_this()](absl::StatusOr<Bytes> request) {
-      absl::MutexLock lock(&mutex_);
-      if (have_responses_ended_) return;
-      const absl::Status status = request.ok() ? authorizer_.Check() : request.status();
-      if (!status.ok()) return CancelAtPrimary(status);
-      request_ = *std::move(request);
-      primary_.StartWrite(&request_);
-    });
+    absl::MutexLock lock(&mutex_);
+    if (have_responses_ended_) return;
+    refusal_ = authorizer_.Check();
+    if (!refusal_.ok()) return EndRequests();
+    request_ = ReceiveRequest(bytes);
+    primary_.StartWrite(&request_);
   }
   void EndRequests() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     if (!have_responses_ended_) primary_.StartWritesDone();
@@ -325,7 +319,7 @@ class Proxy::Stream : public Call, public Reactor {
     ReceiveResponse(response_, [this, self = shared_from_this()](Bytes response) {
       response_.Clear();
       absl::MutexLock lock(&mutex_);
-      if (absl::Status denied = authorizer_.Check(); !denied.ok()) {
+      if (absl::Status denied = authorizer_.Check(); method_.only_reads && !denied.ok()) {
         CancelAtPrimary(denied);
         return primary_.StartRead(&response_);
       }
@@ -452,10 +446,10 @@ bool Proxy::RunsHere(const Context& context) const {
 }
 
 absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, Kind kind) {
-  constexpr char kNoLink[] = "it is the replica, and has no link to the primary";
+  constexpr char kNoLink[] = "is the replica, and has no link to the primary";
   absl::MutexLock lock(&mutex_);
   if (is_draining_) return ShuttingDown();
-  if (!is_replica_) return NoPrimary("the primary is changing");
+  if (!is_replica_) return NoPrimary("is changing its role");
   if (!link_.is_connected()) {
     connections_ = {};
     return NoPrimary(kNoLink);

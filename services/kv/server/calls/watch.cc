@@ -513,7 +513,7 @@ void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<Wa
   if (!route_version.ok()) return stream->End(route_version.status());
   if (!*route_version) return AwaitSession(std::move(spec), deadline, std::move(stream));
   spec.check_source = [route = &node_context_->driver()->route(), version = **route_version] {
-    return route->version() == version ? absl::OkStatus() : NoPrimary("it is no longer the primary");
+    return route->version() == version ? absl::OkStatus() : NoPrimary("is no longer the primary");
   };
   node_context_->driver()->ConfirmRead(
       **route_version, KeySet(), [this, spec, deadline, stream](const absl::Status& status) {
