@@ -59,7 +59,7 @@ class EtcdComparison {
   }
 
   absl::Status StartPair(const std::string& directory) {
-    auto witness = Cluster::Start(options_.node_program, "sync", directory + "/witness", 1);
+    auto witness = Cluster::StartWitness(options_.node_program, directory + "/witness");
     if (!witness.ok()) return witness.status();
     witness_ = *std::move(witness);
     auto pair = Cluster::Start(options_.node_program, "sync", directory + "/pair", 2, RedisPorts::kWithout,

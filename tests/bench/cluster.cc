@@ -19,10 +19,6 @@ constexpr int kKeysPerBatch = 250;
 constexpr size_t kBatchBytesMax = size_t{1} << 20;
 constexpr int kFlights = 8;
 
-char NodeName(int node) {
-  return static_cast<char>('A' + node);
-}
-
 std::string HostPort(int port) {
   return absl::StrCat("127.0.0.1:", port);
 }
@@ -62,6 +58,17 @@ absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Start(const std::string& progr
   }
   if (absl::Status status = cluster->WaitConverged(kStartDeadlineMs); !status.ok()) return status;
   return cluster;
+}
+
+absl::StatusOr<std::unique_ptr<Cluster>> Cluster::StartWitness(const std::string& program,
+                                                               const std::string& directory) {
+  std::filesystem::create_directories(directory);
+  const absl::StatusOr<int> port = testing::ReservePort();
+  if (!port.ok()) return port.status();
+  std::unique_ptr<Cluster> witness(new Cluster(program, "sync", directory, {*port}));
+  witness->first_name_ = 'W';
+  if (absl::Status status = witness->StartNode(0); !status.ok()) return status;
+  return witness;
 }
 
 absl::Status Cluster::StartNode(int node) {

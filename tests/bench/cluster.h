@@ -33,6 +33,10 @@ class Cluster {
                                                         std::vector<std::string> flags = {},
                                                         Environment environment = {});
 
+  // Starts a single node, whose id differs from those of every other cluster.
+  static absl::StatusOr<std::unique_ptr<Cluster>> StartWitness(const std::string& program,
+                                                               const std::string& directory);
+
   absl::Status StartNode(int node);
   // Sends SIGTERM, so that the node shuts down in order.
   absl::Status StopNode(int node);
@@ -60,11 +64,13 @@ class Cluster {
 
  private:
   Cluster(std::string program, std::string durability, std::string directory, std::vector<int> ports);
+  char NodeName(int node) const { return static_cast<char>(first_name_ + node); }
 
   const std::string program_;
   const std::string durability_;
   const std::string directory_;
   const std::vector<int> ports_;
+  char first_name_ = 'A';
   std::vector<std::string> flags_;  // Further ones for each node.
   Environment environment_;
   RedisPorts redis_ = RedisPorts::kWithout;
