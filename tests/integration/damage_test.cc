@@ -482,7 +482,7 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
   EXPECT_FALSE(b_->client()->Get("k000001")->found());
 }
 
-TEST_P(RescueTest, OverwritesNoLaterWriteAndNamesTheKeysInDoubt) {
+TEST_P(RescueTest, MergesWithLaterWritesAndNamesTheKeysInDoubt) {
   b_->Kill();
   Do(a_, {"put", "tombstone is lost", "old"});
   WriteTable(a_);
@@ -492,11 +492,12 @@ TEST_P(RescueTest, OverwritesNoLaterWriteAndNamesTheKeysInDoubt) {
   WriteTable(a_);
   ASSERT_OK(a_->Start());
   for (const char* key : {"deleted", "rewritten", "k000001"}) Do(a_, {"put", key, "old"});
+  const uint64_t old_counter = a_->client()->Status()->clock().counter();
   a_->Kill();
   Harm(a_, "target");
   ASSERT_NO_FATAL_FAILURE(Recover());
-  // The clock has to pass that of the damaged store.
-  for (int i = 0; i < 100; ++i) ASSERT_OK(a_->client()->Put("rewritten", "new").status());
+  // Of concurrent writes, the higher timestamp wins.
+  while (a_->client()->Put("rewritten", "new").value().version().counter() <= old_counter) continue;
   Do(a_, {"del", "deleted"});
   const std::string summary = Rescue();
   EXPECT_EQ(b_->client()->Text("k000001"), "old");
