@@ -17,8 +17,11 @@
 namespace lamppost::client {
 namespace {
 
-// A fail-over takes a few seconds. With longer delays, a call could miss its end.
-constexpr double kPairBackoffMaxMs = 500;
+// A fail-over takes a few seconds, and a call with long delays could miss its end. But a call with much time
+// must not use up its attempts early.
+double BackoffMaxAtPairMs(int64_t remaining_ms) {
+  return static_cast<double>(std::max<int64_t>(500, remaining_ms / 20));
+}
 
 // Whether the node rejects every write, or is no such server at all, while others may accept the call.
 bool RejectsWrites(const absl::Status& status) {
@@ -98,8 +101,6 @@ int64_t RetryPolicy::AttemptTimeoutMs(int64_t now_ms) const {
 
 void RetryPolicy::NotePair() {
   is_at_pair_ = true;
-  backoff_max_ms_ = std::min(backoff_max_ms_, kPairBackoffMaxMs);
-  backoff_ms_ = std::min(backoff_ms_, backoff_max_ms_);
 }
 
 void RetryPolicy::OnSuccess() {
@@ -162,6 +163,10 @@ std::string RetryPolicy::WhyNoMoreAttempts() const {
 RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms) {
   ++attempts_;
   if (IsFromPair(status)) NotePair();
+  if (is_at_pair_) {
+    backoff_max_ms_ = std::min(backoff_max_ms_, BackoffMaxAtPairMs(deadline_ms_ - now_ms));
+    backoff_ms_ = std::min(backoff_ms_, backoff_max_ms_);
+  }
   RetryDecision decision;
   decision.use_next_node = ShouldLeaveNode(status, reach);
   // If a node rejects all writes, is not ready or refuses the connection, others may still accept
