@@ -48,7 +48,8 @@ TEST(BulkWriterTest, MovesAConditionalBatchToTheOtherNodeOfAPairAndMarksIt) {
   FakeNode first("A");
   FakeNode second("B");
   second.service().BecomePair();
-  for (int i = 0; i < 2; ++i) first.service().RefuseNext(kLost);
+  const absl::Status unknown = MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED", "may be stored");
+  for (int i = 0; i < 2; ++i) first.service().RefuseNext(unknown);
   Client client(OptionsFor({first.port(), second.port()}));
   BulkWriter writer(&client, BulkOptions());
   std::vector<kv::v1::WriteOperation> operations = PutOf("lock");
