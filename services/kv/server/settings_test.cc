@@ -189,7 +189,7 @@ TEST(Shape, AFormerOptionOrItsVariableStopsTheStart) {
        {std::tuple("--redis-witness", "LAMPPOST_KV_REDIS_WITNESS", "LAMPPOST_KV_WITNESS"),
         {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT", "LAMPPOST_KV_FAILOVER_TIMEOUT"},
         {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "LAMPPOST_KV_FAILOVER_WAIT"},
-        {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "--pair"}}) {
+        {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "always a pair"}}) {
     EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", option, "x"}).find(replacement), std::string::npos);
     setenv(variable, "x", /*replace=*/1);
     const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--pair"});
