@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import itertools
 import select
 import subprocess
 import time
@@ -275,7 +276,15 @@ class GrpcTest(FsyncTest):
         self.start_hosts()
         self.check_that_no_node_shows_a_put(self.a, self.b)
 
-    def test_in_a_cluster_no_node_shows_a_put_before_the_fsync_of_its_origin(self):
+    def test_a_put_at_either_node_waits_for_both_disks(self):
+        self.start_hosts()
+        for origin, held in itertools.product([self.a, self.b], repeat=2):
+            with self.held(held):
+                put = self.put(origin, origin.id)
+                self.assertFalse(concurrent.futures.wait([put], QUIET_S).done)
+            self.assertIn("version", put.result())
+
+    def start_cluster(self):
         disks = Disk(self.folder()), Disk(self.folder())
         nodes = self.a, self.b = [self.enterContext(NodeWithRoles(node_id, environment=disk.environment))
                                   for node_id, disk in zip("AB", disks)]
@@ -283,14 +292,17 @@ class GrpcTest(FsyncTest):
         for node in nodes:
             node.options += ["--peers", f"{self.a.address},{self.b.address}"]
         start(*nodes)
+
+    def test_in_a_cluster_no_node_shows_a_put_before_the_fsync_of_its_origin(self):
+        self.start_cluster()
         self.check_that_no_node_shows_a_put(self.a)
 
-    def test_a_put_waits_for_the_disk_of_the_peer_only_if_it_asks_for_replicas(self):
-        self.start_hosts()
+    def test_in_a_cluster_a_put_waits_for_the_disk_of_the_peer_only_if_it_asks_for_replicas(self):
+        self.start_cluster()
         for origin, peer in (self.a, self.b), (self.b, self.a):
             with self.held(peer):
                 self.assertIn("version", self.put(origin, origin.id).result())
-                self.assertEqual(origin.own_value("key"), origin.id)
+                self.assertEqual(origin.post(KV + "Get", key="key")["value"]["text"], origin.id)
                 put = self.put(origin, "on both disks", replicas=2)
                 self.assertFalse(concurrent.futures.wait([put], QUIET_S).done)
             self.assertIn("version", put.result())
