@@ -99,7 +99,7 @@ class LimitTest(ServerTest):
         for batch in range(30):
             self.fill(client, f"b:{batch}:", 10)
             client.call("GET", "a:redis")
-            node.own_value("a:grpc")
+            node.post("lamppost.kv.v1.KvService/Get", key="a:grpc")
         self.assertEqual(client.call("MGET", "a:redis", "a:grpc", "a:unread"), [b"1", b"1", None])
         self.assertEqual(node.post("lamppost.kv.v1.KvService/Get", key="a:redis")["version"], version)
 
