@@ -203,6 +203,7 @@ class WithoutWitnessTest(DamageTest):
         a, b = self.start_cluster("--failover-wait", "4s")
         b.stop()
         stop_with_table(a)
+        a.cut_power()  # The next writes get a new incarnation, which only the destroyed part names.
         start(a)
         self.fill(a, "new")
         stop_with_table(a)
@@ -212,7 +213,12 @@ class WithoutWitnessTest(DamageTest):
             log.unlink()
         start(b)
         a.start()
-        self.assertIsNone(self.rescue(a, b)["unreadable_keys"])
+        summary = self.rescue(a, b)
+        self.assertIsNone(summary["unreadable_keys"])
+        file = a.folder / "all.jsonl"
+        PROGRAMS.run("rescue", "--all", a.folder / "moved", file)
+        a.cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in lines_of(file)
+                                         if line["key"] in summary["undecodable"]))
         rescued = {key.decode() for key in a.call("KEYS", "new*")}
         self.assertLessEqual(set(names("new")[:200 - VALUES_IN_A_BLOCK]), rescued)
 
