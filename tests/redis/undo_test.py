@@ -30,7 +30,7 @@ class LargeUndoTest(ServerTest):
         former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
         before = processor_ticks(former)
         self.connect(former).send(encode("EVAL", PUSH, 1, "hits", ELEMENTS))
-        wait_for("the push", lambda: "entries" in former.post(API + "KvService/Scan", prefix="hits"))
+        wait_for("the push", lambda: "current" in former.post(API + "AdminService/Explain", key="hits"))
         push_ticks = processor_ticks(former) - before
         former.freeze()
         wait_until_in_sync(other)
