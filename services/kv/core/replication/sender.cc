@@ -394,13 +394,14 @@ void Sender::ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max) {
 }
 
 // Call it when a round opens. The peer stores ids only at the end of a round, so the progress of an
-// interrupted one does not count. Only the nodes of a pair have a fence.
+// interrupted one does not count. It also stores only those that the round covers, and a resumed full Sync
+// covers no more than its first snapshot. Only the nodes of a pair have a fence.
 void Sender::QueueRequests(Peer* peer) {
   if (node_->fence() == 0) return;
   OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
   queue.covered.RaiseAll(peer->report().version_vector);
   std::ranges::move(data_->requests()->NotCoveredBy(queue.covered), std::back_inserter(queue.unsent));
-  queue.covered.RaiseAll(data_->version_vector());
+  queue.covered.RaiseAll(peer->link().IsFullSync() ? peer->link().full_sync().to() : data_->version_vector());
 }
 
 // Sends queued ids while the window has room. Returns whether a chunk may follow.
