@@ -6,6 +6,7 @@
 #include <tuple>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -610,7 +611,8 @@ void Membership::KeepOnePeerOfPair() {
     return std::tuple(!IsIdentified(peer), !peer.has_answered(), !peer.is_seed(),
                       recorded == records_.end() ? 0 : recorded->second.timestamp.counter);
   };
-  const auto kept = std::ranges::min_element(peers_, {}, rank);
+  const auto kept =
+      absl::c_min_element(peers_, [&](const Peer& a, const Peer& b) { return rank(a) < rank(b); });
   for (Peer& peer : peers_) {
     if (&peer != &*kept && IsIdentified(peer))
       Retire(&peer, absl::StrCat("it would be the third node of a pair, beside ", kept->node_id()));

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "services/kv/core/replication/ledger.h"
 #include "services/kv/core/replication/membership.h"
@@ -64,7 +65,7 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known, OnP
   const auto is_invalid = [](const RequestRecord& request) {
     return request.tag.id.empty() || request.version.counter == 0;
   };
-  if (message.requests && std::ranges::any_of(*message.requests, is_invalid)) return Refusal::kInvalid;
+  if (message.requests && absl::c_any_of(*message.requests, is_invalid)) return Refusal::kInvalid;
   const Origin* plausible = nullptr;
   for (const KeyedVersion& entry : EntriesOf(message)) {
     on_progress(StepsForARecord(entry.key.size()));

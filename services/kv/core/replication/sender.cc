@@ -1,7 +1,6 @@
 #include "services/kv/core/replication/sender.h"
 
 #include <algorithm>
-#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -400,7 +399,8 @@ void Sender::QueueRequests(Peer* peer) {
   if (node_->fence() == 0) return;
   OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
   queue.covered.RaiseAll(peer->report().version_vector);
-  std::ranges::move(data_->requests()->NotCoveredBy(queue.covered), std::back_inserter(queue.unsent));
+  for (RequestRecord& request : data_->requests()->NotCoveredBy(queue.covered))
+    queue.unsent.push_back(std::move(request));
   queue.covered.RaiseAll(peer->link().IsFullSync() ? peer->link().full_sync().to() : data_->version_vector());
 }
 
