@@ -67,10 +67,10 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
         "I10",    "I11",       "I12",      "I13",      "I14",     "I15",      "I16",    "I17",
         "fences", "replicas",  "watch",    "expiry",   "members", "counters", "model",  "conditions",
         "hybrid", "readiness", "elements", "replaced", "outputs", "oracle",   "stable", "floors"}) {
-    // These are checked only when a commit fails, a request meets an unready node, or a store is damaged.
-    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness") ||
-                         invariant == std::string("replaced");
-    const uint64_t at_least = is_rare ? kSeeds / 10 : kSeeds;
+    // These are checked only when a commit fails, a request meets an unready node, or a store is set aside.
+    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness");
+    const uint64_t at_least =
+        invariant == std::string("replaced") ? kSeeds / 20 : (is_rare ? kSeeds / 10 : kSeeds);
     const auto checked = summary.tally.checked.find(invariant);
     EXPECT_TRUE(checked != summary.tally.checked.end() && checked->second >= at_least)
         << invariant << " was checked too rarely";

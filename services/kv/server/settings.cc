@@ -28,7 +28,7 @@ constexpr char kProgram[] = "lamppost-kv";
 constexpr char kDescription[] =
     R"(lamppost-kv: a node of a replicated key-value store.
 
-A cluster of two nodes on this machine. Each takes writes at any time:
+Example, a cluster of two nodes on this machine, each of which takes writes at any time:
   lamppost-kv --id A --port 8000 --peers http://127.0.0.1:8001 &
   lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &
 
