@@ -77,8 +77,9 @@ class PairWithoutRedisTest(ServerTest):
             "Write": {"operations": [{"put": {"key": "batch", "value": {"text": "1"}}}]},
             "Delete": {"key": "batch"},
         }
+        answer = put(self.a, "value", "0")
         for method, request in writes.items():
-            sent = int(self.a.post(KV + "Status")["clock"]["counter"]) + 1000
+            sent = int(answer["clock"]["counter"]) + 1_000_000  # A second ahead of the hybrid clocks.
             answer = self.b.post(KV + method, clock={"counter": sent}, **request)
             self.assertEqual((answer["version"]["nodeId"], answer["clock"]["nodeId"]), ("A", "B"), answer)
             # The events between them: A receives the request; A sends the response, and B receives it.
