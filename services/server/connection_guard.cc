@@ -477,10 +477,12 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
   // Also looks at the last check, because gRPC can read all data at once and then work on it for a long time.
   const bool has_waited = std::max(waiting_bytes, connection->sent_bytes - connection->read_bytes) >=
                           options_.floods.waiting_bytes_min;
-  const bool was_read = sent_bytes - waiting_bytes > connection->read_bytes;
+  const uint64_t read_bytes = std::max(sent_bytes - waiting_bytes, connection->read_bytes);
+  const bool was_read = read_bytes > connection->read_bytes;
+  // Bytes cause work when the owner reads them. None arrive while it works off a full socket.
+  *explained += (read_bytes - connection->read_bytes) * options_.floods.byte_cost;
   connection->sent_bytes = sent_bytes;
-  if (was_read) connection->read_bytes = sent_bytes - waiting_bytes;
-  *explained += new_bytes * options_.floods.byte_cost;
+  connection->read_bytes = read_bytes;
   if (!connection->is_grpc || !connection->link.expired()) return false;
 
   const uint64_t excess_bytes =

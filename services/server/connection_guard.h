@@ -20,8 +20,8 @@
 //
 // Floods: a gRPC connection is reset if it keeps the server busy and completes no authorised call. gRPC does
 // not tell what a connection costs, so the guard compares the processor time of the whole process with the
-// most that the completed calls and the received bytes can have cost. While time is unaccounted for, each
-// check changes the strikes of a connection:
+// most that the completed calls and the bytes that were read can have cost. While time is unaccounted for,
+// each check changes the strikes of a connection:
 //
 // | data is waiting | gRPC has read some | the client                 | strikes   |
 // | yes             | yes                | keeps gRPC busy            | + 2       |

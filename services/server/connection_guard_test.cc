@@ -86,6 +86,10 @@ class TcpPair {
     while (send(client_, bytes.data(), bytes.size(), MSG_NOSIGNAL | MSG_DONTWAIT) > 0) {
     }
   }
+  void Read(size_t count) {
+    buffer_.resize(count);
+    recv(server_, buffer_.data(), count, MSG_DONTWAIT);
+  }
   // Sends bytes that the server reads at once.
   void SendSlowerThanServerReads(size_t count) {
     buffer_.resize(count);
@@ -385,6 +389,14 @@ TEST_F(FloodTest, KeepsAnUploadWhoseBytesExplainTheWork) {
   options_.floods.byte_cost = absl::Seconds(1);
   StartWithGrpc();
   EXPECT_FALSE(IsResetDuring([this] { pair_.SendFasterThanServerReads(256 << 10); }));
+}
+
+// The client's window stays closed, so no new bytes arrive.
+TEST_F(FloodTest, KeepsAnUploadWhileTheServerWorksOffItsBacklog) {
+  options_.floods.byte_cost = absl::Seconds(1);
+  pair_.SendFasterThanServerReads(0);
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] { pair_.Read(10); }));
 }
 
 TEST_F(FloodTest, LetsEarlierTrafficExplainLaterWork) {
