@@ -39,4 +39,5 @@ grep -q 'a write of the record fails its condition' <<<"$counts"
 "$1" --witness --first 1955 --seeds 1 # A replica stays in sync, although each flush takes the whole timeout.
 "$1" --witness --first 1222 --seeds 1 # A catch-up follows a full Sync whose values the receiver has skipped.
 "$1" --witness --first 4937 --seeds 1 # A resumed full Sync does not cover the request ids that have come since.
+"$1" --witness --first 9473 --seeds 1 # A full replica sends the primary a request id whose result it has in part.
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)

@@ -399,8 +399,10 @@ void Sender::QueueRequests(Peer* peer) {
   if (node_->fence() == 0) return;
   OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
   queue.covered.RaiseAll(peer->report().version_vector);
-  for (RequestRecord& request : data_->requests()->NotCoveredBy(queue.covered))
-    queue.unsent.push_back(std::move(request));
+  for (RequestRecord& request : data_->requests()->NotCoveredBy(queue.covered)) {
+    // A record from an unfinished catch-up lacks a part of its result, and would replace the complete one.
+    if (data_->version_vector().Covers(request.version)) queue.unsent.push_back(std::move(request));
+  }
   queue.covered.RaiseAll(peer->link().IsFullSync() ? peer->link().full_sync().to() : data_->version_vector());
 }
 
