@@ -14,6 +14,12 @@
 
 namespace lamppost::security {
 
+std::optional<std::string> MetadataOf(const grpc::ServerContextBase& context, const char* key) {
+  const auto it = context.client_metadata().find(key);
+  if (it == context.client_metadata().end()) return std::nullopt;
+  return std::string(it->second.data(), it->second.size());
+}
+
 std::string HostOfPeer(absl::string_view peer) {
   const size_t colon = peer.find(':');
   if (colon != absl::string_view::npos) peer.remove_prefix(colon + 1);
@@ -67,12 +73,6 @@ std::string TokenIn(absl::string_view authorization) {
   // Other schemes do not carry a user's token.
   if (!absl::StartsWithIgnoreCase(authorization, kBearer)) return "";
   return std::string(absl::StripAsciiWhitespace(authorization.substr(kBearer.size())));
-}
-
-std::optional<std::string> MetadataOf(const Gate::Context& context, const char* key) {
-  const auto it = context.client_metadata().find(key);
-  if (it == context.client_metadata().end()) return std::nullopt;
-  return std::string(it->second.data(), it->second.size());
 }
 
 std::optional<std::string> TokenOf(const Gate::Context& context) {

@@ -43,6 +43,9 @@ class RefusalLog {
   absl::Time summary_logged_ ABSL_GUARDED_BY(mutex_) = absl::InfinitePast();
 };
 
+// Returns the first value that the client has sent for this key.
+std::optional<std::string> MetadataOf(const grpc::ServerContextBase& context, const char* key);
+
 // Returns "10.0.0.5" for "ipv4:10.0.0.5:51234" and "[::1]" for "ipv6:%5B::1%5D:51234".
 std::string HostOfPeer(absl::string_view peer);
 

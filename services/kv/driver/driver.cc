@@ -160,8 +160,8 @@ RecentReads* Driver::recent_reads() const {
   return replica_->evictor().recent_reads();
 }
 
-void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter, RouteVersion route_version) {
-  const absl::Status refusal = Offer(&proposal, bytes, waiter, route_version);
+void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
+  const absl::Status refusal = Offer(&proposal, bytes, waiter);
   if (!refusal.ok()) waiter->Done(refusal);
 }
 

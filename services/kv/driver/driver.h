@@ -165,13 +165,13 @@ class Driver {
 
   // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: the size of keys
   // and values.
+  void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter);
+  // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
+  // proposal is then unchanged, and the waiter is not called.
   //
   // With a route version, the write is undoable, and the waiter gets its result only once that may leave the
   // node. It gets UNAVAILABLE instead if the route changes before the write runs (NO_PRIMARY), or before it
   // is confirmed (PRIMARY_LOST).
-  void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter, RouteVersion route_version = {});
-  // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
-  // proposal is then unchanged, and the waiter is not called.
   absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter,
                      RouteVersion route_version = {});
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.

@@ -24,12 +24,6 @@ namespace {
 constexpr char kPassedOnKey[] = "lamppost-passed-on-bin";
 constexpr char kClusterIdKey[] = "lamppost-cluster-id";
 
-std::optional<std::string> FindMetadata(const grpc::CallbackServerContext& context, const char* key) {
-  const auto it = context.client_metadata().find(key);
-  if (it == context.client_metadata().end()) return std::nullopt;
-  return std::string(it->second.data(), it->second.size());
-}
-
 // A serialised request or response. In all of them, field 1 is the clock, and serialisers write it first.
 // Should a client put it elsewhere, it stays there, and protobuf prefers it to the new one.
 class StampedMessage {
@@ -100,7 +94,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
         return status;
     }
     call_context_->Trust(*context_);
-    if (FindMetadata(*context_, kPassedOnKey))
+    if (security::MetadataOf(*context_, kPassedOnKey))
       return NoPrimary("is not connected to the node that has passed the call on");
     if (absl::Status status = call_context_->CheckReader(*context_); !status.ok()) return status;
     absl::StatusOr<Seat> seat = proxy_->TakeSeat(shared_from_this(), method_.kind);
@@ -434,11 +428,11 @@ std::vector<std::shared_ptr<Proxy::Call>> Proxy::calls() const {
 // Suppose that the primary has died, and that a node of another pair has taken its address. That node must
 // not run the calls of this pair.
 bool Proxy::RunsHere(const Context& context) const {
-  const std::optional<std::string> passed_on = FindMetadata(context, kPassedOnKey);
+  const std::optional<std::string> passed_on = security::MetadataOf(context, kPassedOnKey);
   if (!passed_on) return !is_replica_;
   clock::v1::Timestamp sender;
   if (!sender.ParseFromString(*passed_on)) return false;
-  const std::optional<std::string> cluster_id = FindMetadata(context, kClusterIdKey);
+  const std::optional<std::string> cluster_id = security::MetadataOf(context, kClusterIdKey);
   absl::MutexLock lock(&mutex_);
   const bool is_of_this_pair =
       route_.cluster_id == 0 || cluster_id == "0" || cluster_id == absl::StrCat(route_.cluster_id);
