@@ -347,8 +347,8 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
     result->response.Clear();
     const AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
     if constexpr (kIsWrite) {
-      const bool may_have_run = EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone;
-      if (spec.failover != Failover::kAlways && may_have_run) request->set_retry(true);
+      if (EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone)
+        request->set_retry(true);
     }
     if (session_ != nullptr && end.status.ok()) MergeSession(result->response, session_.get());
     if (node > 0 && end.status.ok()) MergeSession(result->response, &seen_elsewhere_);

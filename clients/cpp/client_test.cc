@@ -426,6 +426,13 @@ TEST_F(PairClientTest, MarksOnlyAfterAnAttemptThatMayHaveRun) {
   EXPECT_EQ(TakeAttempts(), "1 2 1* ");
 }
 
+// Otherwise the first attempt could arrive late, and take effect after its retry has had none.
+TEST_F(PairClientTest, MarksTheRetryOfEveryWrite) {
+  network_.Add(kLost);
+  EXPECT_TRUE(pair_.Delete("x").ok());
+  EXPECT_EQ(TakeAttempts(), "1 2* ");
+}
+
 TEST_F(PairClientTest, StaysWhileNoNodeTellsItsShape) {
   network_.shape = Shape::kUnknown;
   for (int i = 0; i < 3; ++i) network_.Add(kLost);

@@ -1,5 +1,6 @@
 #include "tests/failover_sim/retriers.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
@@ -61,12 +62,24 @@ void Retriers::Plan(Client* client, uint64_t delay_us) {
   });
 }
 
+// Suppose that both sides of a cut create the map, and that one of them has a short disk. The other side's
+// fields then go to the ledger, as merging.md says. The oracle checks that with other keys.
+bool Retriers::HaveBothNodesTheMap() const {
+  const std::deque<Write>& writes = clients_.front().writes;
+  return !writes.empty() && writes.front().version.counter != 0 &&
+         std::ranges::all_of(cluster_->nodes, [&](const auto& node) {
+           return node->published().version_vector.Covers(writes.front().version);
+         });
+}
+
 Retriers::Write* Retriers::NextWrite(Client* client) {
   if (!client->writes.empty() && run_->random.Percent(30)) {
     Write& old = client->writes[run_->random.Below(client->writes.size())];
     if (!old.first_result.empty()) return &old;
   }
-  const Kind kind = run_->random.Pick({kIncrement, kIncrement, kFieldIncrement, kLock, kField});
+  Kind kind = run_->random.Pick({kIncrement, kIncrement, kFieldIncrement, kLock, kField});
+  if (!run_->setup.KeepsPromises() && !HaveBothNodesTheMap())
+    kind = client->index == 0 && client->writes.empty() ? kFieldIncrement : kIncrement;
   Write& write = client->writes.emplace_back(Write{.kind = kind, .number = ++client->counts[kind]});
   const int64_t delta = int64_t{1} << (kDigitBits * client->index);
   const bool is_on = write.number % 2 == 1;
@@ -123,13 +136,16 @@ void Retriers::Check(const Client& client, const WriteResult& result, Write* wri
   const auto fail = [&](const std::string& expected) {
     run_->Fail("once", absl::StrCat(write->proposal.request_id, " gets ", text, " instead of ", expected));
   };
+  // Without a witness, a write that neither counts nor decides runs again at the other side of a cut.
+  const bool runs_once = write->kind == kField ? run_->KeepsPromises() : RunsAtMostOnce();
+  write->version = result.version;
   for (const CallPtr& attempt : write->attempts) {
     if (attempt->write != result.version || attempt->reply) continue;
     Acknowledge("", attempt.get(), cluster_);
-    if (!attempt->result.ok() || ToText(*attempt->result) == text || !RunsAtMostOnce()) continue;
+    if (!attempt->result.ok() || ToText(*attempt->result) == text || !runs_once) continue;
     fail(ToText(*attempt->result));
   }
-  if (!RunsAtMostOnce()) return;
+  if (!runs_once) return;
   run_->Count("check once");
   if (result.replayed) run_->Count("event a retry gets the first result");
   if (!write->first_result.empty()) {
@@ -142,7 +158,7 @@ void Retriers::Check(const Client& client, const WriteResult& result, Write* wri
     const int64_t digit = DigitOf(result.sum.value_or(0), client.index);
     if (run_->KeepsPromises() ? digit != write->number : digit > write->number)
       fail(absl::StrCat("the digit ", write->number));
-  } else if (write->kind == kField && run_->KeepsPromises() && (is_on ? result.added : result.removed) != 1) {
+  } else if (write->kind == kField && (is_on ? result.added : result.removed) != 1) {
     fail("one changed field");
   }
 }

@@ -39,6 +39,7 @@ class Retriers {
     Proposal proposal = {};
     std::vector<CallPtr> attempts = {};
     std::string first_result = {};  // Empty until the node has answered with a success.
+    Timestamp version = {};         // Of the latest such answer.
   };
   struct Client {
     size_t index = 0;
@@ -51,6 +52,7 @@ class Retriers {
 
   void Pause(Client* client);
   void Plan(Client* client, uint64_t delay_us);
+  bool HaveBothNodesTheMap() const;
   Write* NextWrite(Client* client);
   void Send(Client* client);
   void OnEnd(Client* client, const Call& call);

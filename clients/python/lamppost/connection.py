@@ -109,7 +109,7 @@ class _Operation:
         self._started_at = time.monotonic()
         self._until = self._started_at + timeout_s
         self._has_effect = kind in (Kind.WRITE, Kind.CONDITION, Kind.INCREMENT, Kind.FUNCTION)
-        self._marks_retries = kind in (Kind.CONDITION, Kind.INCREMENT)
+        self._marks_retries = hasattr(request, "retry")
         self._given_id = request.request_id if self._has_effect else ""
         self._new_id = request_ids.NewId() if self._has_effect and not self._given_id else None
         self._counts_at = request_ids.node_of_increment(self._given_id)  # The only node id to send to; "" for any.

@@ -36,6 +36,17 @@ absl::Status OutcomeUnknown(absl::string_view why) {
       absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
+// Whether the write has the same effect if both sides of a cut run it.
+bool MayRunTwice(const Proposal& proposal) {
+  const auto counts_or_decides = [](const Operation& operation) {
+    const auto* const change = operation.As<action::ChangeFields>();
+    const auto counts = [](const FieldChange& field) { return field.delta.has_value(); };
+    return operation.Is<action::Increment>() || (change && absl::c_any_of(change->map.fields, counts)) ||
+           operation.condition.kind != WriteCondition::Kind::kNone;
+  };
+  return !proposal.transact && absl::c_none_of(proposal.operations, counts_or_decides);
+}
+
 // Whether a replica can have written this state. Each batch reserves the counters of its group, so no counter
 // in the state can exceed the limit.
 bool IsPossible(const State& state) {
@@ -360,7 +371,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   }
   if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
-    if (proposal.may_have_run_elsewhere)
+    if (proposal.may_have_run_elsewhere && !MayRunTwice(proposal))
       return OutcomeUnknown("the other node may have run an earlier attempt, and this pair has no witness");
   }
   if (proposal.transact) {

@@ -159,6 +159,20 @@ TEST_F(RetryTest, AWriteThatMayHaveRunElsewhereIsOnlyReplayed) {
   EXPECT_EQ(ValuesAt(kA), (Values{{"n", "1"}}));
 }
 
+// Otherwise a client could not extend its lock while the other node is down.
+TEST_F(RetryTest, AWriteThatNeitherCountsNorDecidesRunsAgain) {
+  const auto retry = [this](std::string key, Action action) {
+    Proposal proposal = Request(absl::StrCat("id of ", key), key, std::move(action));
+    proposal.may_have_run_elsewhere = true;
+    return ErrorReason(Send(kA, proposal).status());
+  };
+  Put(kA, "lock", "owner");
+  EXPECT_EQ(retry("lock", action::Expire{{Expiry::After(1000)}}), "");
+  EXPECT_EQ(retry("set", action::ChangeFields{{Value::Kind::kSet, {{"a", Value()}}}}), "");
+  EXPECT_EQ(retry("map", action::ChangeFields{{Value::Kind::kMap, {{"n", std::nullopt, 1}}}}),
+            "OUTCOME_UNKNOWN");
+}
+
 // Otherwise a condition on the first version would miss the second change.
 TEST_F(RetryTest, WritesThatShowTheirVersionsShareNoEvent) {
   Timestamp first;

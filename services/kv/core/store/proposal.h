@@ -45,8 +45,8 @@ struct Proposal {
   bool is_undoable = false;
   // Its client learns the version, and may use it in a condition. So the write shares no event.
   bool shows_version = false;
-  // The client has marked it as a retry. Unless the replica knows the request id, it then runs only a write
-  // that reads no key. RawNode clears the mark if the node would know the id, or belongs to a cluster.
+  // The client has marked it as a retry. Unless the replica knows the request id, it then runs no increment,
+  // condition or transaction. RawNode clears the mark if the node would know the id, or is in a cluster.
   bool may_have_run_elsewhere = false;
 
   uint64_t counter = 0;  // Of the event, if its transaction has already needed it.
