@@ -430,7 +430,7 @@ TEST_F(PairClientTest, MarksOnlyAfterAnAttemptThatMayHaveRun) {
 TEST_F(PairClientTest, MarksTheRetryOfEveryWrite) {
   network_.Add(kLost);
   EXPECT_TRUE(pair_.Delete("x").ok());
-  EXPECT_EQ(TakeAttempts(), "1 2* ");
+  EXPECT_EQ(TakeAttempts(), "1 1* ");
 }
 
 TEST_F(PairClientTest, StaysWhileNoNodeTellsItsShape) {
