@@ -249,7 +249,7 @@ class Chromium(InEveryBrowser, InChromium):
     def test_a_failed_seed(self):
         path = self.enterContext(tempfile.TemporaryDirectory()) + "/seed.playground"
         run = subprocess.run(
-            [sys.argv[1], "--mutation", "loser-not-recorded", "--replay", "7", "--brief", "--draw", path],
+            [sys.argv[1], "--mutation", "loser-not-recorded", "--replay", "6", "--brief", "--draw", path],
             capture_output=True,
             text=True,
         )

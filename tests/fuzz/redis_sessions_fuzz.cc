@@ -91,7 +91,7 @@ bool IsRightNumberOfReplies(absl::string_view sent, size_t replies) {
 class RedisSessions {
  public:
   explicit RedisSessions(uint8_t settings) : node_(SettingsOf(settings), &storage_) {
-    node_.driver()->Post([](kv::Replica*) {});
+    node_.driver()->Post([](kv::RawNode*) {});
     groups_.AwaitArrival();
     for (const bool is_long : {false, true}) HoldPool(is_long).AwaitArrival();
   }
@@ -124,8 +124,8 @@ class RedisSessions {
       case 'a':
         return RunAllThreads();
       case 'f':
-        return node_.driver()->Post([](kv::Replica* replica) {
-          replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"));
+        return node_.driver()->Post([](kv::RawNode* node) {
+          node->ReportFreeSpace({.free_bytes = 0, .spare_bytes = 0, .reserve_bytes = 64});
         });
       case 'u':
         return gate_.Replace(PolicyWithRole(std::array{"read", "write", "admin"}[input.Byte() % 3]));
@@ -201,7 +201,7 @@ class RedisSessions {
 
   // Without an input, the driver would wait for its next tick.
   void RunGroup() {
-    node_.driver()->PostBetweenGroups([](kv::Replica*) {});
+    node_.driver()->PostBetweenGroups([](const kv::Replica&) {});
     groups_.Pass();
   }
 

@@ -47,13 +47,14 @@ ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<
 
 void ReplicaDriver::Advance(uint64_t duration_ms) {
   now_ms_ += duration_ms;
-  Group([](kv::Replica*) {});
+  Group([](kv::RawNode*) {});
 }
 
-kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::Replica*)> inputs) {
+kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::RawNode*)> inputs) {
   if (!node_) return {};
   node_->Begin(now_ms_ * 1000);
-  node_->Apply(inputs);
+  inputs(node_.get());
+  node_->RunWaitingWrites();
   kv::Output output = *node_->Stage();
   status_ = node_->CommitAndFlush();
   if (!status_.ok()) {
@@ -66,7 +67,7 @@ kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::Replica*)> inputs) {
 }
 
 bool ReplicaDriver::Observe(uint64_t counter) {
-  LamportClock* const clock = replica()->clock();
+  LamportClock* const clock = node_->clock();
   const uint64_t before = clock->now();
   if (!clock->Follow(counter)) {
     FUZZ_CHECK(clock->now() == before, "a rejected counter changed the clock");
@@ -78,7 +79,7 @@ bool ReplicaDriver::Observe(uint64_t counter) {
 
 // Checks that peers can read all messages, and that none is ahead of the clock.
 void ReplicaDriver::Check(const kv::Output& output) const {
-  const uint64_t clock = replica()->clock()->now();
+  const uint64_t clock = counter();
   for (const kv::OutgoingMessage& outgoing : output.messages) {
     const auto got = SendAndDecode(outgoing.message);
     FUZZ_CHECK(got.ok() && Same(*got, outgoing.message), "a message changed after encoding and decoding");

@@ -28,14 +28,15 @@ class ReplicaDriver {
   ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<kv::MemoryStorage> storage);
 
   const absl::Status& status() const { return status_; }
-  kv::Replica* replica() const { return node_ == nullptr ? nullptr : node_->replica(); }
+  const kv::Replica* replica() const { return node_ == nullptr ? nullptr : &node_->replica(); }
+  uint64_t counter() const { return node_->clock()->now(); }
   const kv::MemoryStorage* store() const { return storage_.get(); }
 
   // Advances time, and runs one group for everything that is due.
   void Advance(uint64_t duration_ms);
   // Runs one group with these inputs, and checks its output. After a failed commit, status() is not OK, the
   // output is empty, and the replica is gone, just as the process would end.
-  kv::Output Group(absl::FunctionRef<void(kv::Replica*)> inputs);
+  kv::Output Group(absl::FunctionRef<void(kv::RawNode*)> inputs);
   // Advances the clock as the server does before it passes a message to the replica. Returns false if the
   // counter is rejected.
   bool Observe(uint64_t counter);

@@ -21,8 +21,7 @@ constexpr int kStepsMax = 40;
 
 // The state before a step.
 struct Before {
-  explicit Before(const ReplicaDriver& driver)
-      : state(driver.replica()->state()), clock(driver.replica()->clock()->now()) {}
+  explicit Before(const ReplicaDriver& driver) : state(driver.replica()->state()), clock(driver.counter()) {}
 
   const kv::State state;
   const uint64_t clock;
@@ -35,7 +34,7 @@ void CheckGrown(const Before& before, const ReplicaDriver& driver) {
   FUZZ_CHECK(before.state.incarnation <= state.incarnation, "the incarnation decreased");
   FUZZ_CHECK(before.state.clock_limit <= state.clock_limit, "the clock reservation decreased");
   FUZZ_CHECK(before.state.max_write <= state.max_write, "max_write decreased");
-  const uint64_t clock = driver.replica()->clock()->now();
+  const uint64_t clock = driver.counter();
   FUZZ_CHECK(before.clock <= clock && clock <= state.clock_limit,
              "the clock decreased or exceeded its reservation");
   FUZZ_CHECK(state.version_vector.Max() <= clock, "the version vector is ahead of the clock");
@@ -67,8 +66,7 @@ void CheckTicks(const Before& before, const ReplicaDriver& driver, const kv::Out
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     events += operation.space == kv::Space::kData && kv::IsSystemKey(operation.key) ? 1 : 0;
   }
-  FUZZ_CHECK(driver.replica()->clock()->now() <= before.clock + events,
-             "the clock advanced without an event");
+  FUZZ_CHECK(driver.counter() <= before.clock + events, "the clock advanced without an event");
 }
 
 void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
@@ -76,7 +74,7 @@ void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
   if (!message.ok() || !driver->Observe(message->clock.counter)) return;
   driver->Advance(0);  // Does all due work, so that it is not attributed to the message.
   const Before before(*driver);
-  const kv::Output output = driver->Group([&](kv::Replica* replica) { replica->Receive(link, *message); });
+  const kv::Output output = driver->Group([&](kv::RawNode* node) { node->Receive(link, *message); });
   FUZZ_CHECK(driver->status().ok(), "a batch cannot be committed");
   FUZZ_CHECK(output.answers.size() == 1, "a message did not get exactly one answer");
   if (output.answers[0].answer.refusal != kv::Refusal::kNone) {
@@ -90,8 +88,7 @@ void ReceiveAnswer(ReplicaDriver* driver, kv::PeerIndex peer, absl::string_view 
   if (!answer.ok() || !driver->Observe(answer->clock.counter)) return;
   driver->Advance(0);
   const Before before(*driver);
-  const kv::Output output =
-      driver->Group([&](kv::Replica* replica) { replica->ReceiveAnswer(peer, *answer); });
+  const kv::Output output = driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(peer, *answer); });
   FUZZ_CHECK(before.state.hash == driver->replica()->state().hash, "an answer changed the content hash");
   CheckTicks(before, *driver, output);
 }
@@ -100,7 +97,7 @@ void Write(ReplicaDriver* driver, absl::string_view key) {
   kv::Proposal proposal;
   proposal.operations.push_back({std::string(key), kv::action::Put{{kv::Value::Kind::kText, "v"}}});
   if (kv::CheckProposal(proposal, kv::Limits()).ok()) {
-    driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
+    driver->Group([&](kv::RawNode* node) { node->Propose({proposal}); });
   }
 }
 
@@ -118,13 +115,13 @@ void TakeStep(ReplicaDriver* driver, Input* input) {
     case Step::kWrite:
       return Write(driver, input->Frame());
     case Step::kLinkUp:
-      driver->Group([=](kv::Replica* replica) { replica->LinkUp(peer); });
+      driver->Group([=](kv::RawNode* node) { node->LinkUp(peer); });
       return;
     case Step::kLinkDown:
-      driver->Group([=](kv::Replica* replica) { replica->LinkDown(peer, "cut"); });
+      driver->Group([=](kv::RawNode* node) { node->LinkDown(peer, "cut"); });
       return;
     case Step::kInboundDown:
-      driver->Group([=](kv::Replica* replica) { replica->InboundDown(which); });
+      driver->Group([=](kv::RawNode* node) { node->InboundDown(which); });
       return;
   }
 }

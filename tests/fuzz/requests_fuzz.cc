@@ -55,7 +55,7 @@ std::optional<kv::Value> StoredValue(const kv::StoreReader& store, const std::st
 }
 
 void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
-  const kv::Output output = driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
+  const kv::Output output = driver->Group([&](kv::RawNode* node) { node->Propose({proposal}); });
   FUZZ_CHECK(output.replies.size() == 1 && output.replies[0].result.ok(), "rejected a valid write");
   std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
   std::erase_if(dump, [](const auto& entry) { return !kv::IsClientKey(entry.first); });
@@ -74,7 +74,7 @@ void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
   }
   FUZZ_CHECK(dump.size() == written, "more keys were written than requested");
   FUZZ_CHECK(kv::testing::Audit(*driver->store()).empty(), "the records in the store are inconsistent");
-  const kv::Output again = driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
+  const kv::Output again = driver->Group([&](kv::RawNode* node) { node->Propose({proposal}); });
   const bool replayed = again.replies.at(0).result.ok() && again.replies[0].result->replayed;
   FUZZ_CHECK(replayed == (written > 0 && !proposal.request_id.empty()),
              "a retry was not replayed, or a write without a request id was");
@@ -97,14 +97,14 @@ void CheckWrite(absl::string_view bytes) {
 // A store with some keys. All scans share it and only read it.
 std::unique_ptr<ReplicaDriver> MakeScanned() {
   auto driver = std::make_unique<ReplicaDriver>(ReplicaDriver::Alone());
-  driver->Group([](kv::Replica* replica) {
+  driver->Group([](kv::RawNode* node) {
     for (const char* key : {"a", "aa", "ab", "b", "b/1", "b/2", "c", "\xC3\xA9", "\xF0\x9F\x98\x80"}) {
       kv::Proposal proposal;
       proposal.operations.push_back({key, kv::action::Put{{kv::Value::Kind::kText, std::string(40, 'v')}}});
-      replica->Propose(proposal);
+      node->Propose({proposal});
     }
-    replica->Propose({0, {{"b/set", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""});
-    replica->Propose({0, {{"gone", kv::action::Delete()}}, ""});
+    node->Propose({{0, {{"b/set", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""}});
+    node->Propose({{0, {{"gone", kv::action::Delete()}}, ""}});
   });
   return driver;
 }

@@ -25,16 +25,16 @@ kv::WriteBatch Everything(const kv::StoreReader& store) {
 
 kv::WriteBatch MakeSound() {
   ReplicaDriver driver(ReplicaDriver::WithPeers());
-  driver.Group([](kv::Replica* replica) { replica->LinkUp(0); });
+  driver.Group([](kv::RawNode* node) { node->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};
   answer.cluster = "c";
-  driver.Group([&](kv::Replica* replica) { replica->ReceiveAnswer(0, answer); });
+  driver.Group([&](kv::RawNode* node) { node->ReceiveAnswer(0, answer); });
   driver.Advance(5000);
-  driver.Group([](kv::Replica* replica) {
-    replica->Propose({1, {{"k", kv::action::Put{{kv::Value::Kind::kText, "v"}}}}, "first"});
-    replica->Propose({2, {{"gone", kv::action::Delete()}}, ""});
-    replica->Propose({3, {{"s", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""});
+  driver.Group([](kv::RawNode* node) {
+    node->Propose({{1, {{"k", kv::action::Put{{kv::Value::Kind::kText, "v"}}}}, "first"}});
+    node->Propose({{2, {{"gone", kv::action::Delete()}}, ""}});
+    node->Propose({{3, {{"s", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""}});
   });
   return Everything(*driver.store());
 }

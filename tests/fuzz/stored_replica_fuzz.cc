@@ -37,33 +37,33 @@ void DamageReplica(Input* input, kv::MemoryStorage* storage) {
 // Makes the replica use its store: it starts, overwrites existing keys, sends a catch-up to an empty peer,
 // and receives a write from a peer.
 void Work(ReplicaDriver* driver) {
-  driver->Group([](kv::Replica* replica) { replica->LinkUp(0); });
+  driver->Group([](kv::RawNode* node) { node->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};
   answer.cluster = "c";
   answer.boot_id = 1;
   answer.sequence = 1;
-  driver->Group([&](kv::Replica* replica) { replica->ReceiveAnswer(0, answer); });
+  driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(0, answer); });
   driver->Advance(5000);  // The replica chooses its incarnation, with or without the other peer.
-  driver->Group([](kv::Replica* replica) {
-    replica->Propose(
-        {1,
-         {{"k", kv::action::Put{{kv::Value::Kind::kText, "new"}}}, {"other", kv::action::Delete()}},
-         "id"});
+  driver->Group([](kv::RawNode* node) {
+    node->Propose(
+        {{1,
+          {{"k", kv::action::Put{{kv::Value::Kind::kText, "new"}}}, {"other", kv::action::Delete()}},
+          "id"}});
     const kv::MapChange change{kv::Value::Kind::kSet, {{"x"}, {"z", kv::Value()}}};
-    replica->Propose({2, {{"s", kv::action::ChangeFields{change}}}, ""});
+    node->Propose({{2, {{"s", kv::action::ChangeFields{change}}}, ""}});
   });
   for (int i = 0; i < 4; ++i) driver->Advance(300);
   if (driver->replica() == nullptr) return;
   kv::SyncMessage message;
-  message.clock = {driver->replica()->clock()->now(), {"A", uint64_t{1} << 32}};
+  message.clock = {driver->counter(), {"A", uint64_t{1} << 32}};
   message.cluster = "c";
   message.boot_id = 1;
   message.receiver_incarnation = driver->replica()->state().incarnation;
   message.to = {{message.clock.origin, message.clock.counter}};
   message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
       std::vector<kv::KeyedVersion>{{"k", {message.clock, std::nullopt, {}, {}}}});
-  driver->Group([&](kv::Replica* replica) { replica->Receive(1, message); });
+  driver->Group([&](kv::RawNode* node) { node->Receive(1, message); });
 }
 
 void Read(const kv::Store& store) {

@@ -50,7 +50,7 @@ enum class Outcome {
 struct Operation {
   Kind kind = Kind::kRead;
   uint64_t client = 0;
-  std::string node;       // The id of the contacted node.
+  std::string node;       // The id of the node that has run it. Empty: either node of a pair may have.
   uint64_t start_us = 0;  // All operations use the same clock.
   uint64_t end_us = 0;
   std::vector<Item> items;    // The items to write, or the result of the read.

@@ -98,6 +98,7 @@ const Operation* HistoryIndex::FindWrite(const Timestamp& version) const {
 }
 
 bool HistoryIndex::MayHaveHappened(const std::string& node, const Item& item, uint64_t by_us) const {
+  if (!node.empty() && MayHaveHappened("", item, by_us)) return true;
   const auto wanted = std::tie(item.key, node, item.value);
   const auto it = std::lower_bound(
       attempts_.begin(), attempts_.end(), wanted, [](const Attempt& attempt, const auto& what) {

@@ -180,15 +180,24 @@ enum class Mutation {
   kFinalEviction,
   kExpiredKeysCount,
   kCrashEndsUndo,
-  kEndedElementsVanish,
   kLosingElementsVanish,
   kOverwrittenElementsVanish,
+  kGivesUpWithRoom,
+  kGivesUpAtOnce,
+  kNeverWaitsAgain,
+  kHealthyReplicaDropped,
+  kAbsentMemberDropped,
+  kExpiresWithoutWitness,
+  kEvictsBelowLimit,
+  kUndoesTooMuch,
+  kSweepsUnconfirmed,
+  kReadersUnshared,
 };
 
 namespace mutation {
 
-// The simulator that has to detect the bug: tests/sim, tests/rpc_sim or tests/failover_sim.
-enum class Part { kStore, kFunctions, kFailover };
+// The simulator that has to detect the bug: tests/sim or tests/rpc_sim.
+enum class Part { kStore, kFunctions };
 
 struct Description {
   Mutation mutation;

@@ -444,9 +444,9 @@ bool Oracle::Trial::HasExpiredEarly(const Case& accused) const {
 
 // ---- Oracle
 
-std::vector<std::string> Oracle::Exemptions() {
-  std::vector<std::string> names;
-  for (const Trial::Rule& exemption : Trial::Exemptions()) names.emplace_back(exemption.name);
+std::set<std::string> Oracle::Exemptions() {
+  std::set<std::string> names;
+  for (const Trial::Rule& exemption : Trial::Exemptions()) names.emplace(exemption.name);
   return names;
 }
 
@@ -478,10 +478,10 @@ void Oracle::NoteUndo(const std::string& key, const std::string& node_id, uint64
 }
 
 Verdict Oracle::Judge(const std::vector<Content>& data, const std::vector<Content>& ledger,
-                      const std::string& without) const {
+                      const std::set<std::string>& exempt) const {
   const Trial trial(*this, data, ledger);
   std::vector<Trial::Rule> exemptions = Trial::Exemptions();
-  std::erase_if(exemptions, [&](const Trial::Rule& exemption) { return exemption.name == without; });
+  std::erase_if(exemptions, [&](const Trial::Rule& exemption) { return !exempt.contains(exemption.name); });
   Verdict verdict;
   for (const std::string& name : Exemptions()) verdict.exemptions[name] = 0;
   for (const RecordedWrite& write : writes_) {

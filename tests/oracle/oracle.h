@@ -20,6 +20,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <variant>
@@ -89,7 +90,7 @@ struct Verdict {
 class Oracle {
  public:
   // Returns the names of all exemptions.
-  static std::vector<std::string> Exemptions();
+  static std::set<std::string> Exemptions();
 
   // Call it for every write that a node attempts, in the order of real time.
   WriteId Add(Write write);
@@ -125,10 +126,9 @@ class Oracle {
   // A former primary takes back its writes of the key from this counter on.
   void NoteUndo(const std::string& key, const std::string& node_id, uint64_t first_counter);
 
-  // Judges all acknowledged writes by the state on which the nodes have converged. without: an exemption that
-  // does not apply.
+  // Judges all acknowledged writes by the state on which the nodes have converged, with these exemptions.
   Verdict Judge(const std::vector<Content>& data, const std::vector<Content>& ledger,
-                const std::string& without = "") const;
+                const std::set<std::string>& exempt) const;
 
  private:
   class Trial;

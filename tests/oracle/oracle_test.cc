@@ -31,11 +31,12 @@ class OracleTest : public ::testing::Test {
          .expires_unix_ms = expires_unix_ms});
   }
   size_t Losses(const std::vector<Content>& data = {}, const std::vector<Content>& ledger = {}) const {
-    return oracle_.Judge(data, ledger).losses.size();
+    return oracle_.Judge(data, ledger, all_exemptions_).losses.size();
   }
 
   const kv::VersionVector knows_first_ = {{{"A", 1}, 1}};
   const Content first_ = {"k", Text("first"), At(1, "A")};
+  const std::set<std::string> all_exemptions_ = Oracle::Exemptions();
   Oracle oracle_;
 };
 
@@ -98,7 +99,7 @@ TEST_F(OracleTest, ExemptsOnlyTheWritesOfALostDiskOrADroppedEntry) {
   EXPECT_EQ(Losses(), 2);
   oracle_.NoteDiskLoss({{{"A", 1}, 1}, {{"C", 1}, 1}});
   Put(At(2, "B"), "fourth");
-  const Verdict verdict = oracle_.Judge({}, {});
+  const Verdict verdict = oracle_.Judge({}, {}, all_exemptions_);
   EXPECT_EQ(verdict.losses.size(), 2);
   EXPECT_EQ(verdict.exemptions.at("full-ledger"), 1);
   EXPECT_EQ(verdict.exemptions.at("lost-disk"), 1);

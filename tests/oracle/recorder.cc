@@ -285,20 +285,11 @@ std::vector<kv::Operation> Recorder::OperationsOfResolution(size_t node, const T
   return operations;
 }
 
-std::map<Timestamp, std::vector<std::string>> Recorder::Evictions(size_t node) const {
-  std::map<Timestamp, std::vector<std::string>> evictions;
-  for (const auto& [name, event] : nodes_[node].events) {
-    if (event.is_eviction) evictions[name.first].push_back(name.second);
-  }
-  return evictions;
-}
-
 void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_ms,
                        const kv::VersionVector& received) {
   Node& node = nodes_[index];
-  for (const auto& [timestamp, keys] : Evictions(index)) {
-    for (const std::string& key : keys)
-      AddRequest(index, {timestamp, {{key, kv::action::Delete()}}, unix_ms});
+  for (const auto& [name, event] : node.events) {
+    if (event.is_eviction) AddRequest(index, {name.first, {{name.second, kv::action::Delete()}}, unix_ms});
   }
   oracle_->NoteClock(unix_ms);
   lowest_unix_ms_ = std::min(lowest_unix_ms_, unix_ms);
@@ -319,7 +310,7 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
   node.received_keys.clear();
 }
 
-Verdict Recorder::Judge(const kv::StoreReader& store, const std::string& without) const {
+Verdict Recorder::Judge(const kv::StoreReader& store, const std::set<std::string>& exempt) const {
   std::map<std::string, Snapshot> snapshots;
   std::vector<Content> ledger;
   for (auto& [stored_key, version] : kv::testing::Dump(store, kv::testing::Tombstones::kLeftOut)) {
@@ -332,7 +323,7 @@ Verdict Recorder::Judge(const kv::StoreReader& store, const std::string& without
   std::vector<Content> data;
   for (const auto& [key, snapshot] : snapshots)
     absl::c_move(ShownBy(snapshot, /*unix_ms=*/0, nullptr), std::back_inserter(data));
-  return oracle_->Judge(data, ledger, without);
+  return oracle_->Judge(data, ledger, exempt);
 }
 
 }  // namespace lamppost::oracle

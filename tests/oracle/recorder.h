@@ -49,13 +49,11 @@ class Recorder {
   std::vector<WriteId> AddRequest(size_t node, const Request& request);
   // Returns the operations that the present group has derived from the ledger for a resolution.
   std::vector<kv::Operation> OperationsOfResolution(size_t node, const Timestamp& timestamp) const;
-  // Returns the keys that the present group has evicted, by their events.
-  std::map<Timestamp, std::vector<std::string>> Evictions(size_t node) const;
   // Call it after the requests of a group, with the group's batch and time. An eviction counts as a deletion.
   void OnGroup(size_t node, const kv::WriteBatch& batch, uint64_t unix_ms, const kv::VersionVector& received);
 
   // Judges by the store of any node. REQUIRES: the nodes have converged, and their sweeps are done.
-  Verdict Judge(const kv::StoreReader& store, const std::string& without = "") const;
+  Verdict Judge(const kv::StoreReader& store, const std::set<std::string>& exempt) const;
 
  private:
   using Versions = std::map<std::string, std::shared_ptr<const kv::KeyedVersion>>;  // By stored key.

@@ -46,6 +46,7 @@ absl::StatusOr<Caught> PlayUnder(Mutation mutation, const MutationTable& table,
   Seeds seeds;
   seeds.first_seed = expectation.first_seed;
   seeds.seeds = table.seeds_max;
+  seeds.stride = table.stride;
   seeds.threads = threads;
   RunSeeds(seeds, table.play, [&](uint64_t seed, const std::vector<std::string>& failed) {
     ++caught.seeds;

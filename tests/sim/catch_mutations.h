@@ -17,16 +17,15 @@ namespace lamppost::sim {
 struct Expectation {
   const char* mutation = nullptr;
   std::vector<std::string> checks;  // All of them must fail.
-  // For bugs that random seeds rarely reveal: the first seed to try, or the file of a plan that reveals the
-  // bug.
-  uint64_t first_seed = 1;
-  const char* plan = nullptr;
+  uint64_t first_seed = 0;          // The first one to try.
+  const char* plan = nullptr;  // For a bug that random seeds rarely reveal: the file of a plan that does.
 };
 
 struct MutationTable {
   mutation::Part part = mutation::Part::kStore;
   std::vector<std::string> checks;  // Some bug must make each of them fail.
   std::vector<Expectation> expectations;
+  uint64_t stride = 1;     // From one seed to the next.
   uint64_t seeds_max = 0;  // A bug must be detected within this number of seeds.
   // Run a seed or a plan, and return the names of the checks that have failed. Called on several threads.
   std::function<std::vector<std::string>(uint64_t seed)> play;

@@ -70,6 +70,8 @@ class Check : public Observer {
 
 // Returns one check of each kind, in the order in which they must observe events, after the facts.
 std::vector<std::unique_ptr<Check>> AllChecks(const Facts* facts, Findings* findings);
+// Returns the names under which all checks report, including those of Pair and of tests/history.
+std::vector<std::string> CheckNames();
 
 }  // namespace lamppost::sim
 

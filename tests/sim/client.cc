@@ -65,7 +65,8 @@ bool IsPending(const absl::Status& status) {
 
 history::Outcome OutcomeOf(const absl::Status& status) {
   if (status.ok()) return history::Outcome::kOk;
-  return IsPending(status) ? history::Outcome::kUnknown : history::Outcome::kFailed;
+  return IsPending(status) || ErrorReason(status) == "PRIMARY_LOST" ? history::Outcome::kUnknown
+                                                                    : history::Outcome::kFailed;
 }
 
 bool IsTemporary(const absl::Status& status) {
@@ -81,9 +82,21 @@ void Client::Take(const ClientOperation& client_operation) {
   Begin();
 }
 
+void Client::Take(const ClientOperation& client_operation,
+                  std::function<void(const history::Operation&)> on_end) {
+  on_end_ = std::move(on_end);
+  Take(client_operation);
+}
+
 void Client::Begin() {
   if (job_ || down_ || waiting_.empty()) return;
-  job_ = Prepare(waiting_.front());
+  if (waiting_.front().act == Act::kRepeat && !acknowledged_.empty()) {
+    job_ = acknowledged_[random_.Below(acknowledged_.size())];
+    job_->attempts = 0;
+    if (plan_.IsPair()) job_->node = waiting_.front().node;
+  } else {
+    job_ = Prepare(waiting_.front());
+  }
   waiting_.pop_front();
   Try();
 }
@@ -116,8 +129,9 @@ kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, co
     operation.action = kv::testing::PutText("7");
   } else {
     const bool is_integer = key >= kFirstCounterKey && planned.at_ms % 8 != 0;
-    operation.action =
-        kv::testing::PutText(is_integer ? absl::StrCat(planned.at_ms) : absl::StrCat(name, "-", key));
+    operation.action = kv::testing::PutText(
+        is_integer ? absl::StrCat(planned.at_ms)
+                   : absl::StrCat(name, "-", key, std::string(planned.padding_bytes, '.')));
   }
   const kv::Expiry expiry = planned.until_ms != 0 ? kv::Expiry::At(kStartUnixMs + planned.until_ms)
                                                   : kv::Expiry::After(planned.ttl_ms);
@@ -141,7 +155,8 @@ Client::Job Client::Prepare(const ClientOperation& client_operation) {
     job.proposal.resolution_request = ResolutionOf(client_operation, &job.proposal.operations.front());
   if (client_operation.may_renew) kv::testing::RunAsSet(&job.proposal);
   if (client_operation.named) job.proposal.request_id = name;
-  job.proposal.is_undoable = IsTransaction(client_operation.act) && plan_.share_ms != 0;
+  job.proposal.is_undoable = plan_.IsPair();
+  job.proposal.shows_version = plan_.IsPair() && !IsTransaction(client_operation.act);
   job.proposal.replicas = client_operation.replicas;
   if (client_operation.act == Act::kReuse && !last_id_.empty()) {
     job.proposal.request_id = last_id_;
@@ -162,23 +177,31 @@ void Client::Try() {
   request.proposal = job_->proposal;
   if (IsTransaction(job_->client_operation.act)) request.transaction = job_->client_operation;
   request.keys = job_->keys;
-  if (HasSession()) job_->session = session_;
+  const ClientOperation& planned = job_->client_operation;
+  request.is_redis = job_->is_redis =
+      plan_.IsPair() && (request.transaction || planned.may_renew || (!IsWrite() && !HasSession()));
+  request.deadline_us = job_->start_us + 1000 * planned.timeout_ms;
+  job_->proposal.may_have_run_elsewhere = plan_.IsPair();
+  if (HasSession() && !request.is_redis) job_->session = session_;
   (IsWrite() ? request.proposal.session : request.session) = job_->session;
-  env_.scheduler->AfterMs(kAttemptTimeoutMs, [this, attempt = job_->attempt] { TimedOut(attempt); });
+  env_.scheduler->AfterMs(planned.timeout_ms, [this, attempt = job_->attempt] { TimedOut(attempt); });
   env_.send(job_->node, std::move(request));
 }
 
 void Client::Record(history::Outcome outcome, const Reply* reply) {
-  job_->stays |= job_->client_operation.act == Act::kIncrement && outcome == history::Outcome::kUnknown;
+  job_->stays |= !plan_.IsPair() && job_->client_operation.act == Act::kIncrement &&
+                 outcome == history::Outcome::kUnknown;
   history::Operation operation;
   operation.kind = IsWrite() ? history::Kind::kWrite : history::Kind::kRead;
-  operation.client = index_;
-  operation.node = NodeId(job_->node);
+  // A Redis request carries no clock and no session, so nothing ties it to the client's other requests.
+  operation.client = job_->is_redis ? index_ + (next_number_ << 16) : index_;
+  if (!plan_.IsPair()) operation.node = NodeId(job_->node);
+  if (plan_.IsPair() && outcome != history::Outcome::kUnknown) operation.node = NodeId(reply->node);
   operation.start_us = job_->start_us;
   operation.end_us = env_.scheduler->now_us();
   operation.outcome = outcome;
   operation.request_id = job_->proposal.request_id;
-  operation.may_share_event = job_->proposal.is_undoable;
+  operation.may_share_event = job_->proposal.is_undoable && !job_->proposal.shows_version;
   operation.session = job_->session;
   for (const kv::Operation& change : job_->proposal.operations) {
     history::Item item;
@@ -214,6 +237,7 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
     if (version.counter != 0) versions_[item.key] = version;
   }
   env_.observer->OnOperation(operation);
+  if (on_end_) std::exchange(on_end_, nullptr)(operation);
 }
 
 void Client::OnReply(const Reply& reply) {
@@ -228,6 +252,8 @@ void Client::OnReply(const Reply& reply) {
   if (job_->client_operation.named && reply.written.version.counter != 0) {
     last_id_ = job_->proposal.request_id;
     last_id_node_ = job_->node;
+    acknowledged_.push_back(*job_);
+    acknowledged_.back().stays = !plan_.IsPair();
   }
   job_.reset();
   Begin();
@@ -245,7 +271,7 @@ void Client::TryAgainOrGiveUp() {
     job_.reset();
     return Begin();
   }
-  if (!job_->stays && random_.Percent(30)) job_->node = random_.Below(plan_.machines());
+  if (!job_->stays && random_.Percent(plan_.IsPair() ? 80 : 30)) job_->node = random_.Below(plan_.machines());
   const uint64_t backoff_ms = random_.Below(kBackoffMs << std::min(job_->attempts, 5)) + 1;
   env_.scheduler->AfterMs(backoff_ms, [this, number = job_->attempts] {
     if (job_ && job_->attempts == number && job_->attempt == 0 && !down_) Try();

@@ -2,8 +2,8 @@
 //
 // Reads, and writes with a request id, are retried, possibly at another node, if there is no answer or only a
 // temporary error. A write without an id is tried once. After a crash, the client repeats the interrupted
-// operation with the same id if it may be retried. An increment stays with a node once it may have had an
-// effect there.
+// operation with the same id if it may be retried. In a cluster, an increment stays with a node once it may
+// have had an effect there. At a pair, each retry is marked, and goes to either node.
 //
 // A client with a session sends it with each attempt and merges the sessions of the answers. It drops the
 // session if the last attempt of an operation fails with SESSION_AHEAD, because the missing writes may have
@@ -30,7 +30,6 @@ namespace lamppost::sim {
 
 class Client {
  public:
-  static constexpr uint64_t kAttemptTimeoutMs = 800;
   static constexpr int kAttemptsMax = 8;
 
   struct Environment {
@@ -44,6 +43,8 @@ class Client {
 
   // Adds an operation to the queue.
   void Take(const ClientOperation& client_operation);
+  // The same for an operation with a single attempt. on_end gets its result. REQUIRES: IsIdle().
+  void Take(const ClientOperation& client_operation, std::function<void(const history::Operation&)> on_end);
   void OnReply(const Reply& reply);
   // Ends the client's process, and restarts it after for_ms.
   void Crash(uint64_t for_ms);
@@ -59,6 +60,7 @@ class Client {
     std::vector<std::string> keys;
     kv::VersionVector session;  // As sent with the present attempt.
     NodeIndex node = 0;
+    bool is_redis = false;
     bool stays = false;  // All further attempts go to this node.
     int attempts = 0;
     uint64_t start_us = 0;  // When the present attempt began.
@@ -88,8 +90,10 @@ class Client {
   bool down_ = false;
   std::deque<ClientOperation> waiting_;
   std::optional<Job> job_;
-  std::string last_id_;         // The latest acknowledged request id.
-  NodeIndex last_id_node_ = 0;  // The node that acknowledged it.
+  std::function<void(const history::Operation&)> on_end_;
+  std::vector<Job> acknowledged_;  // The writes with a request id, for Act::kRepeat.
+  std::string last_id_;            // The latest acknowledged request id.
+  NodeIndex last_id_node_ = 0;     // The node that acknowledged it.
 };
 
 }  // namespace lamppost::sim

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/common/error.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/limits.h"
@@ -45,10 +44,7 @@ bool FillDisk(World* world, const Strike& strike) {
   // The random duration also chooses how much of the reserve is left.
   constexpr kv::Exempt kExempt[] = {kv::Exempt::kDeletions, kv::Exempt::kNothing,
                                     kv::Exempt::kDeletionsAndPeers};
-  world->node(strike.node)
-      ->SetDiskFull(
-          MakeRetryableError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "the disk is full", 1000),
-          kExempt[strike.for_ms % 3]);
+  world->node(strike.node)->SetDiskFull(kExempt[strike.for_ms % 3]);
   world->scheduler()->AfterMs(strike.for_ms,
                               [world, strike] { world->node(strike.node)->SetDiskFull(std::nullopt); });
   return true;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "tests/sim/faults.h"
+#include "tests/sim/pair_faults.h"
 #include "tests/sim/random.h"
 
 namespace lamppost::sim {
@@ -22,6 +23,93 @@ void DrawCluster(Plan* plan, Random* random) {
       random->Pick({uint64_t{1}, uint64_t{60}, uint64_t{150}, uint64_t{300}, uint64_t{1} << 17});
   plan->window_bytes = random->Pick({uint64_t{1}, uint64_t{200}, uint64_t{2000}, uint64_t{1} << 22});
   plan->live_gather_ms = random->Pick({0, 5, 5, 100, 1000});
+}
+
+// Without a witness, only cuts and chaos make the writes of two primaries merge.
+Weather DrawPair(Plan* plan, Random* random) {
+  using enum Weather;
+  const Weather weather = random->Pick({kMild, kMild, kDisks, kCuts, kCuts, kChaos, kChaos, kChaos});
+  plan->nodes = 2;
+  plan->clients = random->Between(3, 6);
+  plan->sessions = random->Below(3);
+  plan->durability = random->Pick({kv::Durability::kSync, kv::Durability::kInterval});
+  plan->latency_max_us = random->Pick({200, 2000, 2000, 20'000, 100'000});
+  plan->latency_min_us = plan->latency_max_us / 4;
+  plan->commit_min_us = 50;
+  plan->commit_max_us = random->Pick({200, 3000, 3000, 20'000});
+  plan->chunk_bytes = random->Pick({600, 128 << 10});
+  plan->window_bytes = random->Pick({kSmallWindowBytes, uint64_t{4} << 20});
+  plan->wait_ms = weather <= kDisks || random->Percent(20) ? 30'000 : 5000;
+  if (random->Percent(40)) {
+    plan->timeout_min_ms = random->Pick({1000, 1000, 2000});
+    plan->timeout_max_ms = random->Pick({3000, 6000});
+  }
+  if (random->Percent(35)) plan->undo_group_bytes = random->Pick({1, 3000});
+  plan->undo_stalls = random->Below(2);
+  plan->undo_crashes = 1;
+  plan->hurry_us = 6000;
+  if (random->Percent(30)) {
+    plan->eviction_policy = random->Pick({0, 1, 2, 2, 3});
+    plan->live_bytes_max = random->Pick({1000, 3000, 16'000});
+  }
+  plan->rates[static_cast<size_t>(Rate::kLoseReply)] = random->Pick({0, 50, 200});
+  if (weather != kChaos) return weather;
+  plan->entry_us = random->Pick({0, 0, 700, 4000});
+  plan->rates[static_cast<size_t>(Rate::kDrop)] = random->Pick({0, 0, 0, 5});
+  if (plan->HasWitness()) plan->late_witness_percent = random->Pick({0, 0, 5, 30});
+  return weather;
+}
+
+const PairFault& DrawPairFault(const Plan& plan, Weather weather, Random* random) {
+  std::vector<const PairFault*> choices;
+  for (const PairFault& fault : PairFaults()) {
+    if (fault.shape.value_or(plan.shape) != plan.shape) continue;
+    // Without a witness, more of the chaos consists of cuts.
+    const bool is_preferred = weather == Weather::kChaos
+                                  ? fault.weather == Weather::kCuts && !plan.HasWitness()
+                                  : fault.weather == weather && weather != Weather::kMild;
+    if (is_preferred || fault.weather == Weather::kMild || weather == Weather::kChaos)
+      choices.insert(choices.end(), fault.weight * (is_preferred ? 4 : 1), &fault);
+  }
+  return *choices[random->Below(choices.size())];
+}
+
+// Also decides when the faults end.
+void DrawPairStrikes(Plan* plan, Weather weather, Random* random) {
+  const bool overlaps = weather == Weather::kChaos;
+  uint64_t at_ms = 1600;
+  for (uint64_t left = overlaps ? random->Between(3, 6) : random->Between(1, 3); left > 0; --left) {
+    if (!overlaps) plan->strikes.push_back({at_ms, kSettle});
+    const PairFault& fault = DrawPairFault(*plan, weather, random);
+    Strike strike = {.at_ms = at_ms += random->Pick({1, 40, 150}),
+                     .fault = fault.name,
+                     .node = random->Below(2),
+                     .for_ms = DrawDurationMs(*plan, random),
+                     .amount = random->Below(1000),
+                     .at_primary = random->Percent(50)};
+    if (fault.weather == Weather::kCuts && random->Percent(plan->HasWitness() ? 30 : 60))
+      strike.for_ms +=
+          plan->FailOverMs() + (strike.fault == "cut" && plan->wait_ms <= 5000 ? plan->wait_ms : 0);
+    if (strike.fault == "wall-jump") FindFault(strike.fault)->draw(plan, &strike, random);
+    if (random->Percent(60)) strike.step = static_cast<Step>(random->Below(kSteps));
+    at_ms += 100 + (overlaps ? DrawDurationMs(*plan, random) / 2 : strike.for_ms);
+    plan->faults_end_ms = std::max({plan->faults_end_ms, at_ms, strike.at_ms + strike.for_ms});
+    plan->strikes.push_back(std::move(strike));
+  }
+}
+
+// Some attempts time out so soon that their retry meets an unconfirmed write. Others outlast a hang.
+void DrawPatience(Plan* plan, Random random) {
+  for (ClientOperation& operation : plan->client_operations) {
+    operation.timeout_ms = random.Pick({operation.named ? 5 : 300, 300, 2000, 2000, 15'000});
+  }
+}
+
+// Turns some of the Puts into late retries.
+void DrawRepeats(Plan* plan, Random random) {
+  for (ClientOperation& operation : plan->client_operations) {
+    if (operation.named && operation.act == Act::kPut && random.Percent(20)) operation.act = Act::kRepeat;
+  }
 }
 
 void DrawRates(Plan* plan, Random* random) {
@@ -49,8 +137,9 @@ size_t DrawKey(size_t keys, int skew, Random* random) {
 }
 
 void DrawClientOperations(Plan* plan, Random* random) {
-  const size_t count = random->Pick({30, 100, 300, 800, 800});
-  const size_t keys = random->Pick({1, 2, 4, 8, 30, 30, 200});
+  const size_t count = plan->IsPair() ? random->Pick({30, 60, 150}) : random->Pick({30, 100, 300, 800, 800});
+  const size_t keys =
+      plan->IsPair() ? random->Pick({1, 2, 4, 8, 30}) : random->Pick({1, 2, 4, 8, 30, 30, 200});
   const int skew = random->Pick({0, 0, 1, 4});
   const uint64_t deletes = random->Pick({5, 20, 40});
   const uint64_t reads = random->Pick({5, 20, 50});
@@ -186,12 +275,13 @@ void DrawMaps(Plan* plan, Random random) {
 }
 
 // Adds transactions on six keys: one for each kind of collection, and one that gets every type. Some plans
-// also delete, replace, rename, take and expire them.
+// also delete, replace, rename, take and expire them. A cluster has only maps and sets.
 void DrawCollections(Plan* plan, Random random) {
   constexpr size_t kKinds = 5;
   const uint64_t bases = random.Pick({0, 5, 25});
   const uint64_t expiries = random.Pick({0, 10, 40});
   const uint64_t pops = random.Pick({15, 50});
+  const uint64_t large = plan->IsPair() ? random.Pick({0, 0, 10}) : 0;
   const size_t favourite = random.Pick({0, 1, 2, 2, 3, 4, 5, 5});
   for (size_t left = random.Pick({0, 30, 100, 200}); left > 0; --left) {
     ClientOperation operation;
@@ -201,7 +291,8 @@ void DrawCollections(Plan* plan, Random random) {
     const size_t key = random.Percent(60) ? favourite : random.Below(kKinds + 1);
     const bool is_mixed = key == kKinds;
     const size_t kind = !is_mixed ? key : random.Percent(50) ? plan->seed % kKinds : random.Below(kKinds);
-    operation.kind = static_cast<kv::Value::Kind>(static_cast<size_t>(kv::Value::Kind::kMap) + kind);
+    operation.kind = static_cast<kv::Value::Kind>(static_cast<size_t>(kv::Value::Kind::kMap) +
+                                                  (plan->IsPair() ? kind : kind % 2));
     operation.keys = {kFirstCollectionKey + key};
     operation.act = random.Percent(pops) ? Act::kPop : random.Pick({Act::kAdd, Act::kAdd, Act::kRaise});
     if (random.Percent(3)) operation.act = Act::kMove;
@@ -217,6 +308,8 @@ void DrawCollections(Plan* plan, Random random) {
       if (random.Percent(85)) operation.ttl_ms = random.Pick({1, 100, 700, 700, 3000, 86400000});
     }
     if (IsTransaction(operation.act)) operation.fields = random.Pick({"a", "a", "b", "c", "ab", "abcdef"});
+    if (IsTransaction(operation.act) && random.Percent(large))
+      operation.fields = "abcdefghijklmnopqrstuvwxyz";
     plan->client_operations.push_back(std::move(operation));
   }
   plan->element_visits_max = random.Pick({1, 3, 1000});
@@ -225,7 +318,8 @@ void DrawCollections(Plan* plan, Random random) {
 // Moves some transactions to the time, the node and often the key of the previous one, but to another client.
 void DrawSharing(Plan* plan, Random random) {
   plan->index_page_bytes = random.Pick({0, 64, 128});
-  plan->share_ms = random.Pick({0, 5, 5, 50});
+  plan->gather_us = random.Pick({0, 1000});
+  plan->share_ms = plan->IsPair() ? random.Pick({0, 5, 5, 50}) : 0;
   if (plan->share_ms == 0) return;
   const ClientOperation* previous = nullptr;
   for (ClientOperation& operation : plan->client_operations) {
@@ -255,14 +349,15 @@ void DrawAmendments(Plan* plan, Random random) {
     if (random.Percent(amendments)) operation.act = random.Percent(75) ? Act::kExpire : Act::kIncrement;
     if (random.Percent(operation.act == Act::kExpire ? 85 : expiries)) DrawExpiry(&operation, &random);
     operation.is_common = operation.act == Act::kPut && random.Percent(common);
-    operation.may_renew = operation.is_common && operation.guard == Guard::kNone && operation.at_ms % 4 != 0;
+    operation.may_renew =
+        plan->IsPair() && operation.is_common && operation.guard == Guard::kNone && operation.at_ms % 4 != 0;
   }
 }
 
 // Draws a logical, a hybrid or a mixed cluster, and the skew of its wall clocks.
 void DrawClocks(Plan* plan, Random random) {
   const uint64_t all = (uint64_t{1} << plan->machines()) - 1;
-  plan->hybrid_nodes = random.Pick({uint64_t{0}, uint64_t{0}, all, all, random.Below(all)});
+  plan->hybrid_nodes = random.Pick({uint64_t{0}, plan->IsPair() ? all : 0, all, all, random.Below(all)});
   plan->wall_skew_ms = random.Pick({0, 0, 0, 20, 400, 3000});
 }
 
@@ -314,11 +409,17 @@ Plan DrawPlan(uint64_t seed) {
   Random random(seed);
   Plan plan;
   plan.seed = seed;
-  plan.faults_end_ms = random.Pick({2000, 6000, 15000});
-  DrawCluster(&plan, &random);
-  DrawRates(&plan, &random);
-  DrawClientOperations(&plan, &random);
-  DrawStrikes(&plan, &random);
+  plan.shape = ShapeOf(seed);
+  plan.faults_end_ms = plan.IsPair() ? 0 : random.Pick({2000, 6000, 15000});
+  if (plan.IsPair()) {
+    DrawPairStrikes(&plan, DrawPair(&plan, &random), &random);
+    DrawClientOperations(&plan, &random);
+  } else {
+    DrawCluster(&plan, &random);
+    DrawRates(&plan, &random);
+    DrawClientOperations(&plan, &random);
+    DrawStrikes(&plan, &random);
+  }
   // Each of the following has its own random source, so that a change of one leaves the others as they are.
   DrawAmendments(&plan, random.Fork('e'));
   plan.ledger_entries_max = random.Fork('l').Pick({10000, 10000, 10000, 10000, 5});
@@ -342,10 +443,8 @@ Plan DrawPlan(uint64_t seed) {
     const uint64_t all = (uint64_t{1} << plan.machines()) - 1;
     plan.short_disks = disks.Percent(50) ? all : disks.Between(1, all);
   }
-  if (Random eviction = random.Fork('v'); eviction.Percent(20)) {
-    plan.eviction_policy = eviction.Pick({1, 2, 2, 3});
-    plan.live_bytes_max = eviction.Pick({300, 1000, 3000});
-  }
+  DrawRepeats(&plan, random.Fork('r'));
+  if (plan.IsPair()) DrawPatience(&plan, random.Fork('p'));
   AddKeysOfOldDisks(&plan);
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

@@ -10,6 +10,10 @@
 namespace lamppost::sim {
 
 Plan DrawPlan(uint64_t seed);
+// The shapes take turns, so two seeds in three are pairs.
+inline Shape ShapeOf(uint64_t seed) {
+  return static_cast<Shape>(seed % kShapes);
+}
 
 }  // namespace lamppost::sim
 

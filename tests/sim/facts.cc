@@ -190,20 +190,29 @@ bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const 
 void Facts::NoteGivenUp(NodeIndex node) {
   View& view = views_[node];
   const kv::Replica& replica = this->node(node).replica();
-  view.given_up.clear();
   for (NodeIndex other = 0; other < size(); ++other) {
-    const auto is_it = [&](const kv::Peer& peer) {
-      return peer.is_given_up() && peer.address() == NodeId(other);
-    };
-    if (absl::c_none_of(replica.peers(), is_it)) continue;
-    view.given_up.insert(other);
+    if (!HasGivenUpNow(this->node(node), other)) continue;
     view.given_up_until[other] = std::max(view.given_up_until[other], replica.version_vector().Max());
   }
 }
 
+bool Facts::MayServeAlone(NodeIndex node) const {
+  return !plan_.HasWitness() || this->node(node).state().witness.url.empty() || views_[node].has_claim || views_[node].is_forced;
+}
+
+std::set<NodeIndex> Facts::UnawaitedBy(NodeIndex node) const {
+  std::set<NodeIndex> unawaited;
+  for (NodeIndex other = 0; other < size(); ++other) {
+    if (HasGivenUpNow(this->node(node), other)) unawaited.insert(other);
+  }
+  const bool has_decided = views_[node].expired_early || this->node(node).replica().ExpiresEarly();
+  if (plan_.HasWitness() && (views_[node].has_claim || views_[node].is_forced) && has_decided) unawaited.insert(1 - node);
+  return unawaited;
+}
+
 bool Facts::NoteDrop(NodeIndex node, const std::string& key) {
   const auto held = HeldBy(node).find(key);
-  if (held == HeldBy(node).end()) return false;
+  if (held == HeldBy(node).end() || views_[node].undone_keys.contains(key)) return false;
   const Timestamp& version = held->second;
   const auto is_early = [&](const auto& until) { return version.counter <= until.second; };
   const Write::Change* const change = FindChange(version, key);
@@ -308,7 +317,8 @@ void Facts::Remove(NodeIndex node, const std::string& key) {
   const Removed removed{key, held->second, change != nullptr && !change->value,
                         IsCollected(key, held->second)};
   // The node has collected it itself, or adopted the GC watermark of another node in a full Sync.
-  if (removed.is_tombstone && this->node(node).replica().state().gc_watermark.Covers(removed.version)) {
+  if (removed.is_tombstone && !IsUndone(removed.version) &&
+      this->node(node).replica().state().gc_watermark.Covers(removed.version)) {
     collected_[key].insert(removed.version);
   }
   view.current.erase(held);
@@ -341,7 +351,7 @@ void Facts::FindUnreportedCollections(NodeIndex node, const Holding& found) {
     if (!state->gc_watermark.Covers(timestamp)) continue;
     const Write* const write = Find(timestamp);
     const Write::Change* const change = write == nullptr ? nullptr : write->Find(key);
-    if (change == nullptr || change->value) continue;
+    if (change == nullptr || change->value || write->undone) continue;
     collected_[key].insert(timestamp);
     view.expected.erase(key);
   }
@@ -416,8 +426,11 @@ void Facts::RecordDataLoss(NodeIndex node) {
 }
 
 void Facts::OnStopped(NodeIndex node, Loss loss, size_t lost) {
+  views_[node].has_claim = false;
   views_[node].proposed.clear();
   views_[node].uncommitted.clear();
+  views_[node].merges.clear();
+  views_[node].undone_keys.clear();
   AbandonUnreleased(node);
   if (loss == Loss::kPower) Rebuild(node);
   if (!MayLoseReleased(lost)) return;
@@ -440,7 +453,7 @@ void Facts::OnStarted(NodeIndex node) {
   const Holding& now = views_[node].current;
   for (const auto& [key, timestamp] : views_[node].expected) {
     const auto it = now.find(key);
-    if (it == now.end() || it->second < timestamp) missing_.push_back(key);
+    if ((it == now.end() || it->second < timestamp) && !IsUndone(timestamp)) missing_.push_back(key);
   }
   std::sort(missing_.begin(), missing_.end());
 }
@@ -449,6 +462,12 @@ void Facts::OnStarted(NodeIndex node) {
 
 std::string StoredKeyOf(const kv::Conflict& conflict) {
   return conflict.field ? kv::EncodeElementKey({conflict.key, conflict.kind, *conflict.field}) : conflict.key;
+}
+
+bool HasGivenUpNow(const Node& node, NodeIndex other) {
+  return absl::c_any_of(node.replica().peers(), [&](const kv::Peer& peer) {
+    return peer.is_given_up() && peer.address() == NodeId(other);
+  });
 }
 
 model::Command CommandOf(const kv::Operation& operation) {
@@ -589,8 +608,11 @@ bool Facts::HasOrphan(const std::string& key, const Edit* base) const {
 
 void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                     const kv::Version& version) {
+  if (std::exchange(views_[node].awaits_earlier, false)) return;
+  const Write::Change* const committed =
+      views_[node].undone_keys.contains(key) ? nullptr : HeldChange(node, key);
   // The group has dropped a version, and stores another one. So its batch does not show the collection.
-  if (const Write::Change* const dropped = held ? nullptr : HeldChange(node, key)) {
+  if (const Write::Change* const dropped = held ? nullptr : committed) {
     NoteGivenUp(node);
     if (NoteDrop(node, key) && !dropped->value) collected_[key].insert(HeldBy(node).at(key));
   }
@@ -607,7 +629,6 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
   if (!held) {
     merge.collected = LastCollected(node, key);
     // The present group may have collected the tombstone.
-    const Write::Change* const committed = HeldChange(node, key);
     if (committed != nullptr && !committed->value)
       merge.collected = std::max(merge.collected.value_or(Timestamp()), HeldBy(node).at(key));
   }
@@ -619,6 +640,53 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
   views_[node].merges.push_back(std::move(merge));
 }
 
+void Facts::OnUndo(NodeIndex node, const std::string& key, const std::optional<Timestamp>& earlier) {
+  views_[node].merges.push_back({.key = key, .held = earlier, .ends_message = true, .is_undo = true});
+  views_[node].undone_keys.insert(key);
+  views_[node].awaits_earlier = earlier.has_value();
+}
+
+// The undo takes back the node's writes of the key, from the one that has replaced the earlier version.
+void Facts::AddUndo(NodeIndex node, const Merge& undo) {
+  const std::vector<const Write*>& writes = changes_.at(undo.key);
+  const auto is_first = [&](const Write* write) {
+    return write->coordinator == node && write->Find(undo.key)->replaced == undo.held;
+  };
+  const auto first = std::find_if(writes.rbegin(), writes.rend(), is_first);
+  for (auto it = writes.rbegin(); first != writes.rend() && it != std::next(first); ++it) {
+    Write* const write = Find((*it)->timestamp);
+    if (write->coordinator != node || std::exchange(write->undone, true)) continue;
+    write->gone = true;
+    views_[node].undone.push_back(write);
+  }
+  if (kv::IsSystemKey(undo.key)) return;
+  View& view = views_[node];
+  view.merged[undo.key] = StateOf(undo.held, undo.key);
+  if (kv::IsElementKey(undo.key)) view.elements[undo.key] = view.merged[undo.key];
+}
+
+bool Facts::IsUndone(const Timestamp& timestamp) const {
+  const Write* const write = Find(timestamp);
+  return write != nullptr && write->undone;
+}
+
+void Facts::OnReply(NodeIndex, const Request&, const Reply& reply) {
+  if (Write* const write = Find(reply.written.version)) write->acknowledged = true;
+  for (const history::Item& item : reply.items) {
+    if (Write* const write = Find(item.version)) write->acknowledged = true;
+  }
+}
+
+const Write* Facts::FindAcknowledged(const kv::VersionVector& writes) const {
+  for (const auto& [origin, of_origin] : writes_) {
+    for (const std::unique_ptr<Write>& write : of_origin) {
+      const bool must_be_kept = write->acknowledged && (KeepsPromises() || !write->gone);
+      if (must_be_kept && !writes.Covers(write->timestamp)) return write.get();
+    }
+  }
+  return nullptr;
+}
+
 Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   auto write = std::make_unique<Write>();
   write->timestamp = timestamp;
@@ -627,7 +695,7 @@ Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   write->at_us = now_us();
   write->unix_ms = this->node(node).group_unix_ms();
   write->highest_unix_ms = this->node(node).HighestWallMs();
-  write->given_up = views_[node].given_up;
+  write->given_up = views_[node].unawaited;
   views_[node].uncommitted.push_back(write.get());
   // Two writes have the same timestamp if the first one has never left its node, and was lost in a crash or
   // with a disk (docs/testing.md). Find returns the later one.
@@ -767,6 +835,7 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
     view.merged[merge.key] = view.elements[merge.key] = change.state;
     elements_[std::string(kv::OwnerOf(merge.key))].insert(merge.key);
   } else if (!kv::IsSystemKey(merge.key)) {
+    change.is_removal = !operation && merge.written->replaces_expired && !view.rivals.contains(merge.key);
     write->is_eviction = kv::IsEviction(*merge.written) && !view.rivals.contains(merge.key);
     change.state = std::make_shared<KeyState>(KeyState{HeaderAfter(merge, group, *write, &change), {}});
     view.merged[merge.key] = change.state;
@@ -801,7 +870,10 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   view.merged.clear();
   view.elements.clear();
   view.thinned.clear();
+  view.undone.clear();
   NoteGivenUp(node);
+  view.unawaited = UnawaitedBy(node);
+  view.expired_early = this->node(node).replica().ExpiresEarly();
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData || operation.value) continue;
     view.thinned.emplace(kv::OwnerOf(operation.key));
@@ -821,7 +893,7 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   for (const Merge& merge : merges) {
     if (std::exchange(begins_message, merge.ends_message)) view.rivals.clear();
     if (!merge.written) {
-      AddReceived(node, merge);
+      merge.is_undo ? AddUndo(node, merge) : AddReceived(node, merge);
       continue;
     }
     // A replay follows its original, so the first proposal with a version has written it.
@@ -847,6 +919,7 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
     AddChange(merge, std::move(operation), merges, write);
   }
   for (auto& [id, proposed] : view.proposed) proposed.waits = true;
+  view.undone_keys.clear();
 }
 
 }  // namespace lamppost::sim

@@ -39,6 +39,8 @@ struct KeyState {
 
 // Returns the stored key of the string or element that has lost.
 std::string StoredKeyOf(const kv::Conflict& conflict);
+// Whether the node says that it has given up the other one.
+bool HasGivenUpNow(const Node& node, NodeIndex other);
 // Translates a client's operation for the model.
 model::Command CommandOf(const kv::Operation& operation);
 
@@ -59,6 +61,9 @@ struct Write {
     // group has also dropped elements.
     std::optional<model::Reading> before;
 
+    // Whether the node has removed an expired or evicted value by itself.
+    bool is_removal = false;
+
     model::Reading ReadAt(uint64_t unix_ms) const {
       return model::Reading{value, expires_unix_ms}.At(unix_ms);
     }
@@ -72,7 +77,9 @@ struct Write {
   kv::VersionVector unapplied_session;    // The part of the session that the coordinator lacked.
   bool exact = true;                      // False if the writer may have known more writes than these.
   bool committed = false;                 // By the coordinator. Reset if it dies before the release.
-  bool gone = false;                      // Lost with a disk, and no other member had it.
+  bool gone = false;                      // Undone, or lost with a disk while no other member had it.
+  bool undone = false;                    // At least in part.
+  bool acknowledged = false;              // A reply has left that names it, or shows one of its values.
   std::string request_id;                 // The client's; may be empty.
   uint64_t unix_ms = 0;                   // The coordinator's wall clock.
   uint64_t highest_unix_ms = 0;           // The highest time that this clock had shown.
@@ -181,7 +188,12 @@ class Facts : public TimedObserver {
   bool OutlivesAny(const Timestamp& write, const std::string& key) const;
   bool WasDroppedEarly(const std::string& key) const { return early_drops_.contains(key); }
   // Whether the node had a write with this counter, or a higher one, while it had given up the other node.
+  // The check "causes" fails a node that gives up without a cause.
   bool HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const;
+  // Whether the node's present group removes expired values without waiting for all members, and may do so.
+  bool ExpiresEarly(NodeIndex node) const { return !UnawaitedBy(node).empty(); }
+  // Whether the witness or the operator has let the node's process serve alone. Also true without a witness.
+  bool MayServeAlone(NodeIndex node) const;
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:
   // whether this node's GC watermark covers such a tombstone. Both also hold for an element that IsEnded.
   bool IsCollected(const std::string& key, const Timestamp& at_least) const;
@@ -197,9 +209,13 @@ class Facts : public TimedObserver {
   // These two describe the group of the latest OnReleased.
   const std::vector<Answered>& answered() const { return released_.answered; }
   const std::vector<Write*>& released_writes() const { return released_.writes; }
+  // The writes that the node's latest group has begun to take back.
+  const std::vector<Write*>& UndoneBy(NodeIndex node) const { return views_[node].undone; }
   const std::vector<Declined>& declined() const { return declined_; }
   // The clients' writes in the node's latest group. Their replies may follow in a later group.
   const std::vector<Timestamp>& IssuedBy(NodeIndex node) const { return views_[node].issued; }
+  // All writes in the node's group, from its OnAttempted until its OnCommitted.
+  const std::vector<Write*>& UncommittedAt(NodeIndex node) const { return views_[node].uncommitted; }
   // The number of writes in the current group that no client requested, and of the transactions, which may
   // take a timestamp without writing.
   uint64_t internal_writes() const { return internal_writes_; }
@@ -210,6 +226,12 @@ class Facts : public TimedObserver {
   // `earlier`, or it replaced `earlier`, or it replaced a version whose writer knew `earlier`. Unset if this
   // depends on a write with inexact knowledge.
   std::optional<bool> Knew(const Write& later, const Timestamp& earlier, const std::string& key) const;
+
+  bool IsUndone(const Timestamp& timestamp) const;
+  // Returns an acknowledged write that the vector does not cover, or null.
+  const Write* FindAcknowledged(const kv::VersionVector& writes) const;
+  // Whether this is a pair that has to act as one store; see Pair.
+  bool KeepsPromises() const { return plan_.IsPair() && !have_promises_ended_; }
 
   // Whether any node has lost its disk, or acknowledged writes in a power failure.
   bool AnyDiskLost() const { return !losses_.empty(); }
@@ -237,6 +259,12 @@ class Facts : public TimedObserver {
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReleased(NodeIndex node) override;
   void OnFlushed(NodeIndex node) override;
+  void OnUndo(NodeIndex node, const std::string& key, const std::optional<Timestamp>& earlier) override;
+  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+  void OnClaim(NodeIndex node, bool is_granted) override { views_[node].has_claim = is_granted; }
+  void OnForced(NodeIndex node) override { views_[node].is_forced = true; }
+  void OnRecovered(NodeIndex) override { views_[0].is_forced = views_[1].is_forced = false; }
+  void OnPromisesEnded() override { have_promises_ended_ = true; }
 
  private:
   struct Proposed {
@@ -256,6 +284,7 @@ class Facts : public TimedObserver {
     std::optional<kv::Version> written;  // Unset: the version was received.
     kv::VersionVector version_vector;    // Only with `written`.
     bool ends_message = false;
+    bool is_undo = false;  // A call of OnUndo. `held` is the earlier version, and nothing else is set.
   };
   struct CommittedGroup {
     std::vector<Write*> writes;
@@ -280,8 +309,14 @@ class Facts : public TimedObserver {
     std::vector<Write*> uncommitted;  // The writes of the group that is being committed.
     std::deque<CommittedGroup> unreleased;
     kv::VersionVector received;                    // The version vector before the present group.
-    std::set<NodeIndex> given_up;                  // In the present group.
+    std::set<NodeIndex> unawaited;                 // As UnawaitedBy, in the present group.
     std::map<NodeIndex, uint64_t> given_up_until;  // See HasGivenUp.
+    std::set<std::string> undone_keys;             // In the present group.
+    std::vector<Write*> undone;
+    bool awaits_earlier = false;  // The next OnMerge belongs to an OnUndo.
+    bool expired_early = false;   // As the node had decided when the group began.
+    bool has_claim = false;  // The witness has granted it to the present process.
+    bool is_forced = false;  // By the operator, since the pair last recovered.
     bool lost = false;
     bool was_removed = false;
   };
@@ -298,6 +333,9 @@ class Facts : public TimedObserver {
   };
 
   void NoteGivenUp(NodeIndex node);
+  // Returns the members whose clocks and writes the node's removals of expired values need not wait for.
+  std::set<NodeIndex> UnawaitedBy(NodeIndex node) const;
+  void AddUndo(NodeIndex node, const Merge& undo);
   // Call it if the present group drops the node's committed version of the key. Returns whether that is an
   // EarlyDrop.
   bool NoteDrop(NodeIndex node, const std::string& key);
@@ -355,6 +393,7 @@ class Facts : public TimedObserver {
   uint64_t next_number_ = 0;
   CommittedGroup released_;
   std::vector<Declined> declined_;
+  bool have_promises_ended_ = false;
   std::vector<std::string> missing_;
   uint64_t internal_writes_ = 0;
   std::vector<history::DiskLoss> losses_;

@@ -1,4 +1,5 @@
-// sim: simulates whole clusters. docs/testing.md describes the faults and checks, and how to add more.
+// sim: simulates whole clusters and pairs. docs/testing.md describes the faults and checks, and how to add
+// more.
 #include <unistd.h>
 
 #include <algorithm>
@@ -174,6 +175,10 @@ int SweepSeeds(const Options& options, size_t threads) {
   Sweep sweep;
   sweep.first_seed = options.first_seed;
   sweep.seeds = options.seeds;
+  if (options.shape) {
+    while (ShapeOf(sweep.first_seed) != options.shape) ++sweep.first_seed;
+    sweep.stride = kShapes;
+  }
   sweep.threads = threads;
   sweep.without = options.without;
   if (options.minutes) sweep.limit_ms = static_cast<uint64_t>(*options.minutes * 60000);
@@ -182,10 +187,11 @@ int SweepSeeds(const Options& options, size_t threads) {
     progress.Update(++done, failed);
     if (played.IsGood()) return true;
     progress.Clear();
+    const std::string run = absl::StrCat(seed, options.without.empty() ? "" : " --without ", options.without);
     std::cout << "seed " << seed << ":\n"
-              << played.DescribeProblems() << "  print all events:  ./run soak --replay " << seed
-              << "\n  for the playground: ./run soak --replay " << seed << " --draw " << seed << ".playground"
-              << "\n  shrink the plan:   ./run soak --shrink " << seed << "\n"
+              << played.DescribeProblems() << "  print all events:  ./run soak --replay " << run
+              << "\n  for the playground: ./run soak --replay " << run << " --draw " << seed << ".playground"
+              << "\n  shrink the plan:   ./run soak --shrink " << run << "\n"
               << std::flush;
     return ++failed < options.failures_max;
   };

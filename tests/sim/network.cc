@@ -36,7 +36,8 @@ Network::Network(const Plan& plan, Random random, Scheduler* scheduler, Tally* t
     : plan_(plan), random_(random), scheduler_(scheduler), tally_(tally), observer_(observer) {
   // A separate random source, so that a fault on one link does not change the faults of other links.
   Random seeds(plan.seed ^ kFaultsSalt);
-  for (NodeIndex node = 0; node < plan.machines(); ++node) faults_.emplace_back(seeds.Next());
+  for (NodeIndex node = 0; node < plan.machines() + (plan.HasWitness() ? 1 : 0); ++node)
+    faults_.emplace_back(seeds.Next());
 }
 
 bool Network::Strikes(Rate rate) {
@@ -47,11 +48,57 @@ bool Network::Strikes(Rate rate) {
   return true;
 }
 
+bool Network::IsCut(const Link& link, Way way) {
+  const auto [from, to] = link.PathOf(way);
+  return IsCut(from, to) || blocked_.contains({link.from, link.to});
+}
+
+bool Network::MayConnect(NodeIndex from, NodeIndex to) {
+  return nodes_[to]->Accepts() && !IsCut(from, to) && !IsCut(to, from) && !blocked_.contains({from, to});
+}
+
+kv::LinkId Network::Open(NodeIndex from, NodeIndex to, Action on_broken) {
+  if (!MayConnect(from, to)) return 0;
+  links_[next_link_] = {from, to, {0, 0}, {}, std::move(on_broken)};
+  return next_link_++;
+}
+
+void Network::Post(kv::LinkId id, Way way, Action arrive) {
+  const auto it = links_.find(id);
+  if (it == links_.end()) return;
+  const auto [from, to] = it->second.PathOf(way);
+  uint64_t delay_us = random_.Between(plan_.latency_min_us, plan_.latency_max_us);
+  if (!IsCut(from, to)) {
+    const kv::Fate fate = faults_[from].Draw(NodeId(to), scheduler_->now_ms());
+    if (fate.IsLost() || Strikes(Rate::kDrop)) return scheduler_->After(0, [this, id] { Break(id); });
+    delay_us += 1000 * fate.delays_ms.front();
+  }
+  uint64_t& arrival_us = it->second.arrived_us[static_cast<size_t>(way)];
+  arrival_us = std::max(arrival_us, scheduler_->now_us() + delay_us);
+  scheduler_->At(arrival_us, [this, id, way, arrive = std::move(arrive)]() mutable {
+    const auto link = links_.find(id);
+    if (link == links_.end()) return;
+    if (!IsCut(link->second, way)) return arrive();
+    link->second.waiting.push_back({id, way, std::move(arrive), scheduler_->now_us()});
+  });
+}
+
+void Network::Throw(NodeIndex from, NodeIndex to, uint64_t extra_us, Action arrive) {
+  if (IsCut(from, to)) {
+    if (random_.Percent(70)) held_datagrams_.emplace(Path(from, to), std::move(arrive));
+    return;
+  }
+  extra_us += 1000 * faults_[from].Draw(NodeId(to), scheduler_->now_ms()).delays_ms.front();
+  if (!healed_ && random_.Percent(plan_.late_witness_percent)) extra_us += random_.Below(10'000'000);
+  scheduler_->After(random_.Between(plan_.latency_min_us, plan_.latency_max_us) + extra_us,
+                    std::move(arrive));
+}
+
 void Network::Connect(NodeIndex from, NodeIndex to) {
   const uint64_t round_trip_us = 2 * plan_.latency_min_us + random_.Below(2 * plan_.latency_max_us);
   scheduler_->After(round_trip_us, [this, from, to] {
     if (!nodes_[from]->Listens()) return;
-    if (!nodes_[to]->Accepts() || IsCut(from, to) || IsCut(to, from)) return nodes_[from]->OnNotConnected(to);
+    if (!MayConnect(from, to)) return nodes_[from]->OnNotConnected(to);
     const kv::LinkId link = next_link_++;
     links_[link] = Link{from, to, {0, 0}, {}};
     nodes_[from]->OnConnected(to, link);
@@ -89,7 +136,24 @@ void Network::Send(Packet packet) {
       late_.push_back(packet);
     }
   }
+  if (has_entries && plan_.entry_us > 0 && !healed_) Occupy(packet);
   Carry(std::move(packet));
+}
+
+// The frames of a large message arrive one by one, and the receiver confirms them.
+void Network::Occupy(const Packet& packet) {
+  constexpr uint64_t kEntriesInAFrame = 10;
+  const uint64_t entries = kv::EntriesOf(std::get<kv::SyncMessage>(packet.body)).size();
+  for (uint64_t sent = 0, frame = 1; sent < entries; sent += kEntriesInAFrame, ++frame) {
+    uint64_t& busy_us = links_.at(packet.link).arrived_us[0];
+    busy_us =
+        std::max(busy_us, scheduler_->now_us()) + std::min(entries - sent, kEntriesInAFrame) * plan_.entry_us;
+    if (sent + kEntriesInAFrame >= entries) return;
+    Post(packet.link, Way::kForth, [this, frame, link = packet.link, from = packet.from, to = packet.to] {
+      nodes_[to]->OnFrame(frame);
+      Post(link, Way::kBack, [=, this] { nodes_[from]->OnReceipt(to, frame); });
+    });
+  }
 }
 
 void Network::Carry(Packet packet) {
@@ -124,9 +188,10 @@ void Network::Arrive(Packet packet) {
   // An answer ends with its link, because the reader holds the stream. A message may still be in a queue of
   // the receiver after the link has ended.
   if (it == links_.end() && (is_stream || packet.IsAnswer())) return Lose(packet, Mishap::Cause::kLinkGone);
-  if (IsCut(packet.from, packet.to)) {
+  const Way way = packet.IsAnswer() ? Way::kBack : Way::kForth;
+  if (is_stream ? IsCut(it->second, way) : IsCut(packet.from, packet.to)) {
     if (!is_stream) return Lose(packet, Mishap::Cause::kCut);
-    it->second.waiting.push_back({std::move(packet), scheduler_->now_us()});
+    it->second.waiting.push_back({it->first, way, std::move(packet), scheduler_->now_us()});
     return;
   }
   if (!nodes_[packet.to]->Listens()) return Lose(packet, Mishap::Cause::kNoReceiver);
@@ -164,13 +229,13 @@ bool Network::Recode(Packet* packet, Rate rate) {
 void Network::Break(kv::LinkId link) {
   const auto it = links_.find(link);
   if (it == links_.end()) return;
-  const NodeIndex from = it->second.from;
-  const NodeIndex to = it->second.to;
-  const std::vector<Waiting> waiting = std::move(it->second.waiting);
-  links_.erase(it);
-  for (const Waiting& one : waiting) Lose(one.packet, Mishap::Cause::kLinkGone);
-  if (nodes_[from]->Listens()) nodes_[from]->OnLinkDown(to, link);
-  if (nodes_[to]->Listens()) nodes_[to]->OnInboundDown(link);
+  const Link broken = std::move(links_.extract(it).mapped());
+  if (broken.on_broken) return broken.on_broken();
+  for (const Waiting& one : broken.waiting) {
+    if (const auto* packet = std::get_if<Packet>(&one.message)) Lose(*packet, Mishap::Cause::kLinkGone);
+  }
+  if (nodes_[broken.from]->Listens()) nodes_[broken.from]->OnLinkDown(broken.to, link);
+  if (nodes_[broken.to]->Listens()) nodes_[broken.to]->OnInboundDown(link);
 }
 
 void Network::Gone(NodeIndex node, Notice notice) {
@@ -216,7 +281,7 @@ void Network::WatchCut(kv::LinkId link) {
   scheduler_->AfterMs(kKeepaliveMs, [this, link] {
     const auto it = links_.find(link);
     if (it == links_.end()) return;
-    if (IsCut(it->second.from, it->second.to) || IsCut(it->second.to, it->second.from)) Break(link);
+    if (IsCut(it->second, Way::kForth) || IsCut(it->second, Way::kBack)) Break(link);
   });
 }
 
@@ -224,11 +289,29 @@ void Network::Mend(NodeIndex from, NodeIndex to) {
   kv::LinkFault fault = FaultOf(from, to);
   if (!std::exchange(fault.cut, false)) return;
   SetFault(from, to, fault);
+  ReleaseWaiting();
+  while (auto held = held_datagrams_.extract({from, to}))
+    Throw(from, to, random_.Below(random_.Pick({1, 1'500'000})), std::move(held.mapped()));
+}
+
+void Network::Block(NodeIndex from, NodeIndex to) {
+  blocked_.emplace(from, to);
+  for (const auto& [id, link] : links_) {
+    if (link.from == from && link.to == to) WatchCut(id);
+  }
+}
+
+void Network::Unblock(NodeIndex from, NodeIndex to) {
+  blocked_.erase({from, to});
+  ReleaseWaiting();
+}
+
+void Network::ReleaseWaiting() {
   std::vector<Waiting> released;  // Separate, because sending may break links.
   for (auto& [id, link] : links_) {
-    const auto first = std::stable_partition(
-        link.waiting.begin(), link.waiting.end(),
-        [&](const Waiting& one) { return one.packet.from != from || one.packet.to != to; });
+    const auto first =
+        std::stable_partition(link.waiting.begin(), link.waiting.end(),
+                              [&, &link = link](const Waiting& one) { return IsCut(link, one.way); });
     std::move(first, link.waiting.end(), std::back_inserter(released));
     link.waiting.erase(first, link.waiting.end());
   }
@@ -236,10 +319,12 @@ void Network::Mend(NodeIndex from, NodeIndex to) {
 }
 
 void Network::Resend(Waiting waiting) {
-  if (links_.count(waiting.packet.link) == 0) return Lose(waiting.packet, Mishap::Cause::kLinkGone);
-  Report(waiting.packet, Mishap::Kind::kDelayed, Mishap::Cause::kCut,
-         scheduler_->now_us() - waiting.since_us);
-  Carry(std::move(waiting.packet));
+  if (auto* action = std::get_if<Action>(&waiting.message))
+    return Post(waiting.link, waiting.way, std::move(*action));
+  Packet& packet = std::get<Packet>(waiting.message);
+  if (!links_.contains(waiting.link)) return Lose(packet, Mishap::Cause::kLinkGone);
+  Report(packet, Mishap::Kind::kDelayed, Mishap::Cause::kCut, scheduler_->now_us() - waiting.since_us);
+  Carry(std::move(packet));
 }
 
 void Network::Slow(NodeIndex from, NodeIndex to, uint64_t extra_ms) {
@@ -265,6 +350,7 @@ void Network::Heal() {
       Slow(from, to, 0);
       Spoil(from, to, {});
       Mend(from, to);
+      if (blocked_.contains({from, to})) Unblock(from, to);
     }
   }
 }

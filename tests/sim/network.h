@@ -5,6 +5,9 @@
 // breaks if it loses a message. Datagrams may be lost, duplicated, reordered or very late. During a cut, a
 // stream holds its messages until the cut ends or the link is given up, like TCP. Datagrams are lost.
 //
+// A pair also has *plain* streams for heartbeats and for the calls that a replica passes on, and datagrams to
+// and from its witness. These carry actions instead of packets.
+//
 // The server's LinkFaults decides the faults of the links, with one instance for each sending node.
 //
 // Not thread-safe.
@@ -13,8 +16,11 @@
 
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <map>
+#include <set>
 #include <utility>
+#include <variant>
 #include <vector>
 
 #include "services/kv/core/replication/link_faults.h"
@@ -42,6 +48,9 @@ class Endpoint {
   virtual void OnLinkDown(NodeIndex to, kv::LinkId link) = 0;
   virtual void OnInboundDown(kv::LinkId link) = 0;
   virtual void OnPacket(Packet packet) = 0;
+  // On a narrow link: a frame of a large message has arrived, or the receipt for it.
+  virtual void OnFrame(uint64_t /*frame*/) {}
+  virtual void OnReceipt(NodeIndex /*from*/, uint64_t /*frame*/) {}
 };
 
 // When the other nodes notice that a process has ended.
@@ -53,6 +62,10 @@ enum class Notice {
 
 class Network {
  public:
+  using Action = std::function<void()>;
+  enum class Way { kForth, kBack };  // Seen from the node that has opened the link.
+
+  static constexpr NodeIndex kWitness = 2;  // The host of a pair's witness.
   // How long the server keeps a silent link: the keepalive time plus the timeout.
   static constexpr uint64_t kKeepaliveMs = 8000;
 
@@ -66,6 +79,14 @@ class Network {
   void Connect(NodeIndex from, NodeIndex to);
   // Sends a message to the other end of its link, or an answer back. It is lost if the link is gone.
   void Send(Packet packet);
+  // Opens a plain stream at once. Returns 0 if the other node is out of reach. on_broken runs after Break.
+  kv::LinkId Open(NodeIndex from, NodeIndex to, Action on_broken);
+  // Runs the action when a message on this stream arrives. It is lost if the link is gone by then.
+  void Post(kv::LinkId link, Way way, Action arrive);
+  // Ends a plain stream without a notice.
+  void Close(kv::LinkId link) { links_.erase(link); }
+  // Sends a datagram, which outlives its sender. A cut loses some, and holds the others beyond its end.
+  void Throw(NodeIndex from, NodeIndex to, uint64_t extra_us, Action arrive);
   // Ends a link and notifies both ends.
   void Break(kv::LinkId link);
   // Ends the links of a node whose process is gone.
@@ -75,6 +96,9 @@ class Network {
   // after the cut it is as slow or lossy as before.
   void Cut(NodeIndex from, NodeIndex to);
   void Mend(NodeIndex from, NodeIndex to);
+  // The same for both ways of the links that `from` opens, as with a closed port of `to`.
+  void Block(NodeIndex from, NodeIndex to);
+  void Unblock(NodeIndex from, NodeIndex to);
   // Delays each message by half to one and a half times `extra_ms`; 0 ends the fault.
   void Slow(NodeIndex from, NodeIndex to, uint64_t extra_ms);
   // Loses, duplicates and reorders messages with these probabilities; {} ends the fault. The other fields of
@@ -89,8 +113,11 @@ class Network {
   void ReleaseLate();
 
  private:
+  using Path = std::pair<NodeIndex, NodeIndex>;
   struct Waiting {
-    Packet packet;
+    kv::LinkId link;
+    Way way;
+    std::variant<Packet, Action> message;
     uint64_t since_us;
   };
   struct Link {
@@ -98,19 +125,26 @@ class Network {
     NodeIndex to = 0;
     uint64_t arrived_us[2] = {0, 0};  // The latest arrival in each direction.
     std::vector<Waiting> waiting;     // Held by a cut.
+    Action on_broken = nullptr;       // Set for a plain stream.
+
+    Path PathOf(Way way) const { return way == Way::kForth ? Path(from, to) : Path(to, from); }
   };
 
   // Returns a default LinkFault if there is no fault.
   kv::LinkFault FaultOf(NodeIndex from, NodeIndex to);
   void SetFault(NodeIndex from, NodeIndex to, const kv::LinkFault& fault);
   bool IsCut(NodeIndex from, NodeIndex to) { return FaultOf(from, to).cut; }
+  bool IsCut(const Link& link, Way way);
+  bool MayConnect(NodeIndex from, NodeIndex to);
   void Report(const Packet& packet, Mishap::Kind kind, Mishap::Cause cause, uint64_t delay_us = 0);
   void Lose(const Packet& packet, Mishap::Cause cause) { Report(packet, Mishap::Kind::kLost, cause); }
   // Loses a datagram, or breaks a stream.
   void Drop(const Packet& packet, Mishap::Cause cause);
   // Applies the link's faults to a packet and transmits it. The link must exist.
   void Carry(Packet packet);
+  void ReleaseWaiting();
   void Resend(Waiting waiting);
+  void Occupy(const Packet& packet);
   void Transmit(Packet packet, uint64_t extra_us);
   void Arrive(Packet packet);
   // Encodes and decodes the packet, with a flipped bit for Rate::kFlip. Returns false if it is unreadable.
@@ -126,6 +160,8 @@ class Network {
   std::map<kv::LinkId, Link> links_;
   kv::LinkId next_link_ = 1;
   std::vector<kv::LinkFaults> faults_;  // By sender.
+  std::set<Path> blocked_;
+  std::multimap<Path, Action> held_datagrams_;
   std::vector<Packet> late_;
   std::array<uint64_t, kRates> candidates_ = {};  // For each rate: the messages before its first effect.
   bool healed_ = false;

@@ -39,11 +39,12 @@ Node::Node(NodeIndex index, const Plan& plan, Random random, Environment environ
       env_(std::move(environment)),
       disk_(std::make_unique<Disk>()),
       wall_skew_ms_(SkewOf(index, plan)),
-      starts_hybrid_((plan.hybrid_nodes >> index) % 2 == 1) {}
+      starts_hybrid_((plan.hybrid_nodes >> index) % 2 == 1),
+      witness_url_(plan.HasWitness() ? Witness::kFirstUrl : "") {}
 
 uint64_t Node::NodeMs() const {
   const uint64_t since_us = env_.scheduler->now_us() - time_changed_us_;
-  return kTimeBaseMs + (leapt_us_ + since_us * time_percent_ / 100) / 1000;
+  return std::max(busy_until_ms_, kTimeBaseMs + (leapt_us_ + since_us * time_percent_ / 100) / 1000);
 }
 
 uint64_t Node::WallUs() const {
@@ -88,10 +89,7 @@ void Node::RunTimeAt(uint64_t percent) {
   time_percent_ = percent;
 }
 
-absl::Status Node::Start() {
-  LAMPPOST_CHECK(!IsUp(), "the node is already running");
-  env_.network->Gone(index_, Notice::kNow);  // Ends the remaining links of the previous process.
-  disk_->Restarted();
+kv::ReplicaOptions Node::MakeOptions() {
   kv::ReplicaOptions options;
   options.node_id = NodeId(index_);
   options.cluster = "sim";
@@ -109,7 +107,7 @@ absl::Status Node::Start() {
   options.ledger.entries_max = plan_.ledger_entries_max;
   options.tombstone_retention_ms = plan_.tombstone_retention_ms;
   options.tombstones_max = plan_.tombstones_max;
-  options.absence_ms = 200;
+  options.absence_ms = kAbsenceMs;
   options.log_bytes_max = plan_.log_bytes_max;
   options.search_visits_max = plan_.search_visits_max;
   options.search_bytes_max = plan_.search_bytes_max;
@@ -119,26 +117,47 @@ absl::Status Node::Start() {
   options.index_page_bytes = plan_.index_page_bytes;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.durability = plan_.durability;
+  if (!plan_.IsPair()) return options;
+  options.live_gather_bytes = std::min(options.live_gather_bytes, options.window_bytes);
+  options.undo_group_bytes = plan_.undo_group_bytes;
   options.eviction = {
       .policy = static_cast<kv::EvictionPolicy>(plan_.eviction_policy % kv::kEvictionPolicyNames.size()),
       .live_bytes_max = plan_.live_bytes_max,
       .visits_max = plan_.search_visits_max};
-  auto node = kv::RawNode::Open(std::move(options), disk_.get());
+  return options;
+}
+
+absl::Status Node::Start() {
+  LAMPPOST_CHECK(!IsUp(), "the node is already running");
+  env_.network->Gone(index_, Notice::kNow);  // Ends the remaining links of the previous process.
+  disk_->Restarted();
+  std::optional<kv::FailoverOptions> failover;
+  if (plan_.IsPair())
+    failover = {.timeout_ms = random_.Pick({plan_.timeout_min_ms, plan_.timeout_max_ms}),
+                .wait_ms = plan_.wait_ms};
+  auto node = kv::RawNode::Open(MakeOptions(), disk_.get(), failover, witness_url_);
   if (!node.ok()) return node.status();
   ++process_;
   node_ = *std::move(node);
-  replica_ = node_->replica();
-  replica_->ObserveMerges(
-      [this](const std::string& key, const std::optional<Timestamp>& held, const kv::Version& version) {
-        env_.observer->OnMerge(index_, key, held, version);
-      });
-  node_->Start({.now_us = [this] { return NodeMs() * 1000; }});
+  replica_ = &node_->replica();
+  if (plan_.IsPair()) {
+    port_ = std::make_unique<Port>(this);
+    published_ = std::make_unique<kv::PublishedRoute>();
+  }
+  node_->Start(
+      {.now_us = [this] { return NodeMs() * 1000; },
+       .has_unconfirmed = [this] { return published_ != nullptr && published_->HasUnconfirmed(); },
+       .on_merge = [this](const std::string& key, const std::optional<Timestamp>& held,
+                          const kv::Version& version) { env_.observer->OnMerge(index_, key, held, version); },
+       .on_undo =
+           [this](const std::string& key, const std::optional<kv::Version>& earlier) {
+             env_.observer->OnUndo(index_, key,
+                                   earlier ? std::make_optional(earlier->timestamp) : std::nullopt);
+           }});
   client_jumps_.emplace();
   peer_jumps_.emplace();
   links_.clear();
   wake_us_ = UINT64_MAX;
-  replica_->SetDiskShort((plan_.short_disks >> index_ & 1) != 0);
-  if (disk_full_) replica_->RefuseWrites(disk_full_, exempt_);
   env_.observer->OnStarted(index_);
   const uint64_t delay_ms = replica_->StartDelayMs(WallUs());
   first_group_us_ = env_.scheduler->now_us() + 1000 * delay_ms;
@@ -152,7 +171,8 @@ absl::Status Node::Start() {
 
 void Node::Crash(Loss loss, Notice notice) {
   if (!IsUp()) return;
-  in_flight_ = nullptr;
+  if (in_flight_) env_.observer->OnAbandoned(index_, *std::exchange(in_flight_, nullptr));
+  if (port_) std::exchange(port_, nullptr)->CloseAll();
   ended_flushes_.clear();
   unreleased_.clear();
   view_.reset();
@@ -167,6 +187,16 @@ void Node::Crash(Loss loss, Notice notice) {
   after_reservation_.clear();
   waiting_.clear();
   waiting_reads_.clear();
+  hangs_ = {};
+  queued_writes_ = heartbeat_link_ = echoed_ms_ = 0;
+  route_ = {};
+  reported_state_ = {};
+  unconfirmed_views_.clear();
+  failover_inputs_.clear();
+  after_command_.clear();
+  long_command_ = long_commit_ = {};
+  stuck_since_ms_.reset();
+  is_in_command_ = is_kept_alive_ = is_leaving_ = false;
   size_t lost = 0;
   if (loss == Loss::kPower) {
     lost = random_.Below(disk_->unflushed() + 1);
@@ -177,10 +207,17 @@ void Node::Crash(Loss loss, Notice notice) {
 }
 
 void Node::Stop() {
-  if (!IsUp() || stopping_) return;
-  stopping_ = true;  // It accepts no more inputs.
+  if (!IsUp() || std::exchange(is_leaving_, true)) return;
+  if (!plan_.IsPair() || !serving_) return StopServing();
+  ToFailover([this] { node_->Leave(); });
+  After(1000 * failover().options().stop_ms(), Thread::kLinks, [this] { StopServing(); });
+}
+
+void Node::StopServing() {
+  if (std::exchange(stopping_, true)) return;  // It accepts no more inputs.
+  if (port_) port_->CloseAll();
   env_.network->Gone(index_, Notice::kSoon);
-  WhenRunning([this] { Wake(0); });
+  WhenRunning(Thread::kDriver, [this] { Wake(0); });
 }
 
 void Node::EndByItself(Loss loss) {
@@ -195,23 +232,42 @@ void Node::Pause() {
   });
 }
 
+// The threads of a pair's node continue in any order.
 void Node::Resume() {
-  if (!IsUp() || !paused_) return;
-  paused_ = false;
-  std::vector<std::function<void()>> held;
-  held.swap(held_);
-  for (std::function<void()>& action : held) {
-    if (IsUp()) action();
+  if (!IsUp() || !std::exchange(paused_, false)) return;
+  for (const Thread thread : {Thread::kDriver, Thread::kLinks, Thread::kPort}) {
+    if (plan_.IsPair()) Hang(thread, random_.Below(random_.Pick<uint64_t>({100, 20'000})));
+  }
+  RunHeld();
+}
+
+void Node::Hang(Thread thread, uint64_t for_us) {
+  if (!IsUp()) return;
+  int& hangs = hangs_[static_cast<size_t>(thread)];
+  ++hangs;
+  env_.scheduler->After(for_us, [this, &hangs, process = process_] {
+    if (process == process_ && --hangs == 0) RunHeld();
+  });
+}
+
+void Node::RunHeld() {
+  const uint64_t process = process_;
+  for (auto& [thread, action] : std::exchange(held_, {})) {
+    if (process == process_) WhenRunning(thread, std::move(action));
   }
 }
 
-void Node::WhenRunning(std::function<void()> action) {
+// The kernel goes on with a flush while the process is paused.
+void Node::WhenRunning(Thread thread, Action action) {
   if (!IsUp()) return;
-  if (paused_) {
-    held_.push_back(std::move(action));
-  } else {
-    action();
-  }
+  if (hangs_[static_cast<size_t>(thread)] == 0 && (!paused_ || thread == Thread::kFlushes)) return action();
+  held_.emplace_back(thread, std::move(action));
+}
+
+void Node::After(uint64_t delay_us, Thread thread, Action action) {
+  env_.scheduler->After(delay_us, [this, thread, action = std::move(action), process = process_]() mutable {
+    if (process == process_) WhenRunning(thread, std::move(action));
+  });
 }
 
 bool Node::IsSettled() const {
@@ -226,25 +282,23 @@ void Node::ExchangeDisk(std::unique_ptr<Disk> disk) {
   env_.observer->OnDiskExchanged(index_);
 }
 
-void Node::SetDiskFull(std::optional<absl::Status> refusal, kv::Exempt exempt) {
-  exempt_ = exempt;
-  disk_full_ = std::move(refusal);
-  WhenRunning(
-      [this] { Enqueue([this](kv::Replica* replica) { replica->RefuseWrites(disk_full_, exempt_); }); });
+void Node::SetDiskFull(std::optional<kv::Exempt> exempt) {
+  full_disk_ = exempt;
+  WhenRunning(Thread::kDriver, [this] { Enqueue([] {}); });
 }
 
 // ---- Inputs
 
 // As in the server's CallContext.
 void Node::Observe(uint64_t counter, std::function<void()> on_done, std::function<void()> on_refused) {
-  switch (replica_->clock()->Observe(counter)) {
+  switch (node_->clock()->Observe(counter)) {
     case LamportClock::Observed::kOk:
       return on_done();
     case LamportClock::Observed::kBeyondMax:
       return on_refused();
     case LamportClock::Observed::kNeedsReservation:
-      Enqueue([=, this](kv::Replica* replica) {
-        replica->ReserveClock(counter);
+      Enqueue([=, this] {
+        node_->ReserveClock(counter);
         after_reservation_.push_back([=, this] { Observe(counter, on_done, on_refused); });
       });
   }
@@ -252,60 +306,73 @@ void Node::Observe(uint64_t counter, std::function<void()> on_done, std::functio
 
 void Node::OnPacket(Packet packet) {
   if (stopping_) return;
-  WhenRunning([this, packet = std::move(packet)] {
+  WhenRunning(Thread::kLinks, [this, packet = std::move(packet)] {
+    if (is_in_command_) return after_command_.push_back([this, packet] { OnPacket(packet); });
     const uint64_t counter = packet.clock().counter;
     const auto refuse = [this, counter, link = packet.link] {
-      env_.observer->OnRefused(index_, kUnknownClient, counter, replica_->clock()->now());
+      env_.observer->OnRefused(index_, kUnknownClient, counter, this->counter());
       env_.network->Break(link);
     };
     // The budget does not apply to answers, because this node has contacted their sender itself.
-    if (!packet.IsAnswer() && !peer_jumps_->Allows(counter, replica_->clock()->now(), NodeMs(), WallUs()))
+    if (!packet.IsAnswer() && !peer_jumps_->Allows(counter, this->counter(), NodeMs(), WallUs()))
       return refuse();
-    if (!replica_->clock()->Follow(counter)) return refuse();
+    if (!node_->clock()->Follow(counter)) return refuse();
     Take(packet);
   });
 }
 
 void Node::Take(const Packet& packet) {
-  env_.observer->OnReceived(index_, packet, replica_->clock()->now());
+  env_.observer->OnReceived(index_, packet, this->counter());
   if (!packet.IsAnswer()) {
-    Enqueue([this, packet](kv::Replica* replica) {
-      replica->Receive(packet.link, std::get<kv::SyncMessage>(packet.body));
+    Enqueue([this, packet] {
+      node_->Receive(packet.link, std::get<kv::SyncMessage>(packet.body));
       env_.observer->OnMessageMerged(index_);
     });
     return;
   }
-  Enqueue([this, packet](kv::Replica* replica) {
+  Enqueue([this, packet] {
     const std::optional<kv::PeerIndex> peer = PeerOf(packet.from);
     if (!peer || *peer >= links_.size()) return;
     if (links_[*peer].state != PeerLink::State::kUp || links_[*peer].link != packet.link) return;
-    replica->ReceiveAnswer(*peer, std::get<kv::SyncAnswer>(packet.body));
+    node_->ReceiveAnswer(*peer, std::get<kv::SyncAnswer>(packet.body));
+  });
+}
+
+void Node::OnFrame(uint64_t frame) {
+  WhenRunning(Thread::kLinks, [this, frame] { Enqueue([this, frame] { node_->NoteFrame(frame); }); });
+}
+
+void Node::OnReceipt(NodeIndex from, uint64_t frame) {
+  WhenRunning(Thread::kLinks, [=, this] {
+    Enqueue([=, this] {
+      if (const std::optional<kv::PeerIndex> peer = PeerOf(from)) node_->ReceiveReceipt(*peer, frame);
+    });
   });
 }
 
 void Node::OnRequest(Request request) {
-  if (stopping_) return;
-  WhenRunning([this, request = std::move(request)] {
-    const uint64_t counter = std::max({request.clock, request.session.Max(), request.proposal.session.Max()});
-    const auto refuse = [this, request, counter] {
-      env_.observer->OnRefused(index_, request.client, counter, replica_->clock()->now());
-      Reply reply;
-      reply.status =
-          MakeError(absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD", "the counter is too far ahead");
-      Answer(request, std::move(reply));
-    };
-    const auto admit = [this, request] {
-      env_.observer->OnRequest(index_, request, replica_->clock()->now());
-      if (request.IsWrite()) {
-        Propose(request);
-      } else {
-        ReadOnceCaughtUp(request);
-      }
-    };
-    if (!client_jumps_->Allows(counter, replica_->clock()->now(), NodeMs(), WallUs())) return refuse();
-    env_.observer->OnAllowed(index_, request.client, counter);
-    Observe(counter, admit, refuse);
-  });
+  if (port_) return port_->Accept(std::move(request), env_.reply);
+  if (!stopping_) WhenRunning(Thread::kPort, [this, request = std::move(request)] { Serve(request); });
+}
+
+void Node::Serve(Request request) {
+  const auto run = [this, request] { request.IsWrite() ? Propose(request) : ReadOnceCaughtUp(request); };
+  if (request.is_redis) return run();
+  const uint64_t counter = std::max({request.clock, request.session.Max(), request.proposal.session.Max()});
+  const auto refuse = [this, request, counter] {
+    env_.observer->OnRefused(index_, request.client, counter, this->counter());
+    Reply reply;
+    reply.status =
+        MakeError(absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD", "the counter is too far ahead");
+    Answer(request, std::move(reply));
+  };
+  const auto admit = [this, request, run] {
+    env_.observer->OnRequest(index_, request, this->counter());
+    run();
+  };
+  if (!client_jumps_->Allows(counter, this->counter(), NodeMs(), WallUs())) return refuse();
+  env_.observer->OnAllowed(index_, request.client, counter);
+  Observe(counter, admit, refuse);
 }
 
 void Node::Propose(Request request) {
@@ -326,63 +393,74 @@ void Node::Propose(Request request) {
     };
     RunAsTransaction(*request.transaction, on_described, &request.proposal);
   }
-  const bool may_share = request.proposal.is_undoable;
-  Input input = [this, proposal = std::move(request.proposal)](kv::Replica* replica) {
-    env_.observer->OnProposed(index_, proposal, replica->version_vector());
-    const bool may_read = replica->readiness() == kv::Readiness::kReady && replica->IsIncarnationDecided() &&
-                          proposal.session.IsCoveredBy(replica->version_vector());
-    node_->Propose({may_read && proposal.id % 2 == 0 ? AsTransaction(proposal) : proposal});
+  kv::RawNode::Write write = {std::move(request.proposal)};
+  if (port_) write.route_version = port_->RouteVersionOf(request);
+  if (request.transaction && request.transaction->act == Act::kInspect) Inspect(&write);
+  write.is_long = request.transaction && request.transaction->fields.size() >= kLargeSize && id % 4 == 0;
+  Action input = [this, write = std::move(write)]() mutable {
+    kv::Proposal& proposal = write.proposal;
+    env_.observer->OnProposed(index_, proposal, replica_->version_vector());
+    const bool may_read = replica_->readiness() == kv::Readiness::kReady &&
+                          replica_->IsIncarnationDecided() &&
+                          proposal.session.IsCoveredBy(replica_->version_vector());
+    // A transaction returns no sum, and a pair may refuse its retry.
+    if (may_read && proposal.id % 2 == 0 && (!port_ || proposal.request_id.empty()))
+      proposal = AsTransaction(proposal);
+    node_->Propose(std::move(write));
   };
-  if (!may_share) return Enqueue(std::move(input));
+  if (!request.transaction || plan_.share_ms == 0) return Enqueue(std::move(input), /*is_write=*/true);
   const uint64_t period_us = 1000 * plan_.share_ms;
-  env_.scheduler->After(period_us - env_.scheduler->now_us() % period_us, [=, this, process = process_] {
-    if (process == process_ && waiting_.contains(id)) Enqueue(input);
+  After(period_us - env_.scheduler->now_us() % period_us, Thread::kPort, [=, this] {
+    if (waiting_.contains(id)) Enqueue(input, /*is_write=*/true);
   });
 }
 
 // As in the server's AdminService: the change is a write like any other.
 void Node::ChangeMembers(NodeIndex other, Change change) {
   if (!serving_ || stopping_) return;
-  WhenRunning([this, other, change] {
-    Enqueue([this, other, change](kv::Replica* replica) {
+  WhenRunning(Thread::kLinks, [this, other, change] {
+    Enqueue([this, other, change] {
       const std::string id = NodeId(other);
       absl::StatusOr<kv::Proposal> proposal = change == Change::kAdd
-                                                  ? replica->members().PlanAddition(id, id)
-                                                  : replica->members().PlanRemoval(id, kv::Removal::kForced);
+                                                  ? replica_->members().PlanAddition(id, id)
+                                                  : replica_->members().PlanRemoval(id, kv::Removal::kForced);
       if (!proposal.ok() || proposal->operations.empty()) return;
       proposal->id = next_proposal_++;
       Request request;
       request.client = kUnknownClient;
       request.proposal = *proposal;
       waiting_[proposal->id] = request;
-      env_.observer->OnProposed(index_, *proposal, replica->version_vector());
+      env_.observer->OnProposed(index_, *proposal, replica_->version_vector());
       node_->Propose({*std::move(proposal)});
     });
   });
 }
 
-// Of a collection, a client reads only the header; the checks read
-// the elements after each commit.
+// The items have only the header of a collection. The checks read the elements after each commit.
 void Node::Read(const Request& request) {
   Reply reply;
   reply.status = kv::CheckReady(readiness_);
-  if (!reply.status.ok()) return Answer(request, std::move(reply));
+  if (!reply.status.ok()) {
+    env_.observer->OnRead(index_, request, reply);
+    return Answer(request, std::move(reply));
+  }
+  reply.unix_ms = std::min(WallMs(), read_unix_ms_max_);
   reply.session = view_->version_vector;
   kv::RecordDecoder decoder(&replica_->data_state().dictionary);
   const auto add = [&](std::string key, absl::string_view bytes) {
     absl::StatusOr<kv::Version> version = decoder.Decode(bytes);
     if (!version.ok()) {
       reply.status = version.status();
-    } else if (version->IsVisible(WallMs())) {
+    } else if (version->IsVisible(reply.unix_ms)) {
       history::Item item;
       item.key = std::move(key);
       item.value = kv::ToString(*version->value);
       item.version = version->timestamp;
       reply.items.push_back(std::move(item));
-      kv::RaiseByRead(version->timestamp, view_->version_vector, &reply.session);
+      kv::RaiseByRead(version->timestamp, port_ ? committed_writes_ : view_->version_vector, &reply.session);
     }
   };
-  const std::unique_ptr<kv::StoreReader> store = disk_->ReaderOf(view_->snapshot);
+  const std::unique_ptr<kv::StoreReader> store = port_ ? disk_->Snapshot() : disk_->ReaderOf(view_->snapshot);
   for (const std::string& key : request.keys) {
     const auto bytes = store->Get(kv::Space::kData, key);
     if (!bytes.ok()) {
@@ -400,16 +478,39 @@ void Node::Read(const Request& request) {
     }
     if (!cursor->status().ok()) reply.status = cursor->status();
   }
-  Answer(request, std::move(reply));
+  kv::KeySet keys;
+  if (port_) {
+    kv::Transaction transaction(store.get(), nullptr, reply.unix_ms);
+    transaction.RecordKeysIn(&keys);
+    for (const std::string& key : request.keys) reply.contents[key] = ReadWhole(key, &transaction);
+    if (request.keys.empty()) keys.AddAll();
+    reply.status.Update(transaction.status());
+    if (kv::RecentReads* const reads = replica_->evictor().recent_reads()) {
+      for (const kv::KeyHash key : keys.hashes()) reads->Note(key, reply.unix_ms);
+    }
+  }
+  env_.observer->OnRead(index_, request, reply);
+  Answer(request, std::move(reply), keys);
 }
 
-void Node::Answer(const Request& request, Reply reply) {
-  reply.session = replica_->floors().Shorten(reply.session);
-  reply.client = request.client;
-  reply.attempt = request.attempt;
-  reply.clock = replica_->clock()->Stamp();
-  env_.observer->OnReply(index_, request, reply);
+void Node::Answer(const Request& request, Reply reply, const kv::KeySet& keys) {
+  if (port_) return port_->Hold(request, std::move(reply), keys);
+  Stamp(request, &reply);
   env_.reply(std::move(reply));
+}
+
+void Node::Stamp(const Request& request, Reply* reply) {
+  if (request.IsWrite() && reply->status.ok()) {
+    reply->session = view_->version_vector;
+    const auto& [counter, origin] = reply->written.version;
+    if (counter != 0) reply->session.Raise(origin, counter);
+  }
+  reply->session = request.is_redis ? kv::VersionVector() : replica_->floors().Shorten(reply->session);
+  reply->client = request.client;
+  reply->attempt = request.attempt;
+  reply->node = index_;
+  if (!request.is_redis) reply->clock = node_->clock()->Stamp();
+  env_.observer->OnReply(index_, request, *reply);
 }
 
 // ---- Links
@@ -446,10 +547,10 @@ void Node::OnConnected(NodeIndex to, kv::LinkId id) {
   link.state = PeerLink::State::kUp;
   link.link = id;
   link.backoff_ms = 0;
-  WhenRunning([this, peer, id] {
-    Enqueue([this, peer, id](kv::Replica* replica) {
+  WhenRunning(Thread::kLinks, [this, peer, id] {
+    Enqueue([this, peer, id] {
       links_[peer].announced = id;
-      replica->LinkUp(peer);
+      node_->LinkUp(peer);
     });
   });
 }
@@ -459,9 +560,12 @@ void Node::OnNotConnected(NodeIndex to) {
   if (!peer || *peer >= links_.size()) return;
   PeerLink& link = links_[*peer];
   link.state = PeerLink::State::kNone;
-  link.backoff_ms = std::min(std::max(link.backoff_ms * 2, kBackoffMinMs), kBackoffMaxMs);
+  link.backoff_ms = std::clamp(link.backoff_ms * 2, kBackoffMinMs, port_ ? kBackoffMinMs : kBackoffMaxMs);
   link.next_attempt_ms =
       env_.scheduler->now_ms() + link.backoff_ms / 2 + random_.Below(link.backoff_ms / 2 + 1);
+  if (!port_) return;
+  WhenRunning(Thread::kLinks,
+              [=, this] { Enqueue([=, this] { node_->LinkDown(*peer, "there is no connection"); }); });
 }
 
 void Node::OnLinkDown(NodeIndex to, kv::LinkId id) {
@@ -469,17 +573,17 @@ void Node::OnLinkDown(NodeIndex to, kv::LinkId id) {
   const std::optional<kv::PeerIndex> found = PeerOf(to);
   if (!found || *found >= links_.size() || links_[*found].link != id) return;
   const kv::PeerIndex peer = *found;
-  WhenRunning([this, peer, id] {
+  WhenRunning(Thread::kLinks, [this, peer, id] {
     PeerLink& link = links_[peer];
     if (link.link != id || link.state != PeerLink::State::kUp) return;
     link.state = PeerLink::State::kNone;
     link.next_attempt_ms = env_.scheduler->now_ms() + kBackoffMinMs / 2;
-    Enqueue([peer](kv::Replica* replica) { replica->LinkDown(peer, "the connection is lost"); });
+    Enqueue([this, peer] { node_->LinkDown(peer, "the connection is lost"); });
   });
 }
 
 void Node::OnInboundDown(kv::LinkId link) {
-  WhenRunning([this, link] { Enqueue([link](kv::Replica* replica) { replica->InboundDown(link); }); });
+  WhenRunning(Thread::kLinks, [this, link] { Enqueue([this, link] { node_->InboundDown(link); }); });
 }
 
 }  // namespace lamppost::sim

@@ -1,14 +1,15 @@
 // A simulated node: a process with the production RawNode, its disk, and its links.
 //
-// It is the node's host in virtual time. Inputs wait while a group is being committed, but
-// not during its flush. The RawNode decides when the group is *released*: its messages and
-// replies leave, and clients read its data.
+// It is the node's host in virtual time. Inputs wait while a group is being committed, but not during its
+// flush. The RawNode decides when the group is *released*: its messages and replies leave, and the clients of
+// a cluster read its data. At a pair, clients read the committed data, and their replies wait in the Port.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_SIM_NODE_H_
 #define LAMPPOST_TESTS_SIM_NODE_H_
 
 #include <algorithm>
+#include <array>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -21,34 +22,39 @@
 
 #include "absl/status/status.h"
 #include "services/kv/core/node/raw_node.h"
+#include "services/kv/driver/published_route.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
 #include "tests/sim/observer.h"
 #include "tests/sim/plan.h"
+#include "tests/sim/port.h"
 #include "tests/sim/random.h"
 #include "tests/sim/scheduler.h"
+#include "tests/sim/tally.h"
+#include "tests/sim/witness.h"
 
 namespace lamppost::sim {
 
-// The step of a group at which a process dies.
-enum class Step {
-  kBeforeAppend,  // No part of the batch is written.
-  kBeforeSync,    // The batch is in the page cache, but not synced.
-  kBeforeSend,    // The batch is as durable as the mode requires, but nothing is sent.
-  kBeforeReply,   // The messages are sent, but no replies.
-};
-constexpr uint64_t kSteps = 4;
+// The threads of a process. A fault can make each of them hang alone.
+enum class Thread { kDriver, kLinks, kPort, kFlushes };
 
 class Node : public Endpoint {
  public:
+  using Action = std::function<void()>;
+
   // The maximum time between two groups, as in the server.
   static constexpr uint64_t kTickMs = 50;
+  static constexpr uint64_t kAbsenceMs = 200;        // As in ReplicaOptions.
+  static constexpr uint64_t kInspectionUs = 20'000;  // The time of Act::kInspect.
 
   // The environment of a node.
   struct Environment {
     Scheduler* scheduler;
     Network* network;
     Observer* observer;
+    Tally* tally;
+    Witness* witness;
+    const std::vector<std::unique_ptr<Node>>* nodes;
     std::function<void(Reply)> reply;                   // Sends a reply to its client.
     std::function<void(NodeIndex, Loss)> on_self_stop;  // The process has ended by itself.
   };
@@ -67,13 +73,20 @@ class Node : public Endpoint {
   absl::Status Start();
   // Ends the process immediately, if there is one. With kPower, a random number of unflushed batches is lost.
   void Crash(Loss loss, Notice notice);
-  // Shuts the process down, as after SIGTERM. Returns immediately; the queued inputs are completed first.
+  // Shuts the process down, as after SIGTERM. Returns immediately. A node of a pair first hands over, and
+  // the queued inputs are completed.
   void Stop();
   // Suspend and continue the process, like SIGSTOP and SIGCONT.
   void Pause();
   void Resume();
-  // Makes the process die at this step of its next group that writes anything.
-  void DieAt(Step step, Loss loss) { trap_ = Trap{step, loss}; }
+  // Suspends one thread of the process, if there is one.
+  void Hang(Thread thread, uint64_t for_us);
+  // Runs the action at this step of the process's next group that writes anything. It may end the process.
+  void SetTrap(Step step, Action action) { trap_ = Trap{step, std::move(action)}; }
+  void RemoveTrap() { trap_.reset(); }
+  void DieAt(Step step, Loss loss) {
+    SetTrap(step, [this, loss] { EndByItself(loss); });
+  }
   // Makes the next flush fail, which ends the process. Until then, later flushes report success without an
   // effect, because the kernel reports the error only once.
   void FailNextFlush() { fails_next_flush_ = true; }
@@ -108,15 +121,19 @@ class Node : public Endpoint {
   void CorrectWall() { JumpWall(-wall_jumps_ms_); }
   // The wall clock as the latest group has read it.
   uint64_t group_unix_us() const { return group_unix_us_; }
+  uint64_t group_began_us() const { return group_began_us_; }  // In virtual time.
   uint64_t group_unix_ms() const { return group_unix_us_ / 1000; }
   // Sets the speed of the monotonic clock, in percent.
   void RunTimeAt(uint64_t percent);
   // Delays each commit and flush by this time, or only each flush. 0 ends the delay.
   void SlowDisk(uint64_t extra_us) { slow_commit_us_ = slow_flush_us_ = extra_us; }
   void SlowFlushes(uint64_t extra_us) { slow_flush_us_ = extra_us; }
-  // Makes the replica reject all writes with this status, like the server when disk space runs low.
-  // std::nullopt ends this.
-  void SetDiskFull(std::optional<absl::Status> refusal, kv::Exempt exempt = kv::Exempt::kNothing);
+  // Leaves the disk only room for the exempt writes. std::nullopt ends this.
+  void SetDiskFull(std::optional<kv::Exempt> exempt);
+  // Whether the latest group was told that the disk is short, or even full.
+  bool IsDiskShort() const { return is_disk_short_; }
+  // The monotonic clock.
+  uint64_t NodeMs() const;
 
   // Handles a client's request.
   void OnRequest(Request request);
@@ -126,6 +143,32 @@ class Node : public Endpoint {
   // Whether the running process considers the other node a member.
   bool HasMember(NodeIndex other) const;
 
+  // Faults and commands for a node of a pair (node_pair.cc). They have no effect while it is down.
+  //
+  // A command of the next group runs for this time. A script ends earlier if the node asks for that.
+  void ProlongNextCommand(uint64_t for_ms, bool is_script) { long_command_ = {for_ms, is_script}; }
+  // The write of the next batch takes this time, in which it either works or waits for the disk.
+  void ProlongNextCommit(uint64_t for_ms, bool is_stuck) { long_commit_ = {for_ms, is_stuck}; }
+  void HandOver();
+  // The operator gives up if the node does not take the command while `is_wanted` holds.
+  void Force(std::function<bool()> is_wanted, Action on_forced);
+  // For the next start. Empty: none.
+  void set_witness_url(std::string url) { witness_url_ = std::move(url); }
+
+  // The state of a node of a pair. All except the first four REQUIRE IsUp().
+  Node* peer() const { return (*env_.nodes)[1 - index_].get(); }
+  const kv::VersionVector& committed_writes() const { return committed_writes_; }
+  const kv::VersionVector& flushed_writes() const { return flushed_writes_; }
+  bool HasUndoLog() const;
+  const kv::Failover& failover() const { return *node_->failover(); }
+  const kv::ElectionState& state() const { return failover().state(); }
+  const kv::Route& route() const { return route_; }  // As it is published.
+  bool Executes() const { return IsUp() && route_.kind == kv::Route::Kind::kExecute; }
+  // Stands for the process and the version of its route.
+  uint64_t tenure() const { return (process_ * 2 + index_) << 32 | route_.version; }
+  // When this node has sent the latest heartbeat that its peer has echoed, in NodeMs.
+  uint64_t echoed_ms() const { return echoed_ms_; }
+
   // The interface to the network.
   bool Listens() const override { return IsUp(); }
   bool Accepts() const override { return serving_ && !paused_ && !stopping_; }
@@ -134,21 +177,27 @@ class Node : public Endpoint {
   void OnLinkDown(NodeIndex to, kv::LinkId link) override;
   void OnInboundDown(kv::LinkId link) override;
   void OnPacket(Packet packet) override;
+  void OnFrame(uint64_t frame) override;
+  void OnReceipt(NodeIndex from, uint64_t frame) override;
 
   NodeIndex index() const { return index_; }
   const kv::Replica& replica() const { return *replica_; }
-  uint64_t counter() const { return replica_->clock()->now(); }
-  uint64_t counter_limit() const { return replica_->clock()->limit(); }
-  // The data that clients see: that of the latest released group. REQUIRES: IsServing().
+  uint64_t counter() const { return node_->clock()->now(); }
+  uint64_t counter_limit() const { return node_->clock()->limit(); }
+  // The data that sessions and watches see: that of the latest released group, which at a pair is also
+  // confirmed. REQUIRES: IsServing().
   const View& view() const { return *view_; }
+  // Whether a watch may run here.
+  bool MayBeWatched() const;
   // The number of unanswered writes.
   size_t waiting_writes() const { return waiting_.size(); }
 
  private:
-  using Input = std::function<void(kv::Replica*)>;
+  friend class Port;
+
   struct Trap {
     Step step;
-    Loss loss;
+    Action action;
   };
   struct UnreleasedGroup {
     uint64_t awaited;          // As CommitPipeline::awaited.
@@ -166,17 +215,20 @@ class Node : public Endpoint {
     uint64_t reconnect_requests = 0;  // Of the peer when the link was requested.
   };
 
-  // The monotonic clock.
-  uint64_t NodeMs() const;
   // Returns the replica's peer with that node's address, or nothing if it has no such member.
   std::optional<kv::PeerIndex> PeerOf(NodeIndex node) const;
   NodeIndex NodeOf(kv::PeerIndex peer) const;
 
-  // Runs the action now, or after Resume if the process is paused.
-  void WhenRunning(std::function<void()> action);
+  kv::ReplicaOptions MakeOptions();
+  // Runs the action now, or once the thread continues. Does nothing if the process has ended by then.
+  void WhenRunning(Thread thread, Action action);
+  void After(uint64_t delay_us, Thread thread, Action action);
+  void RunHeld();
+  void StopServing();
   // Applies a client's counter to the clock, after a reservation if necessary.
   void Observe(uint64_t counter, std::function<void()> on_done, std::function<void()> on_refused);
   void Take(const Packet& packet);
+  void Serve(Request request);
   // Reads with a session (node_session.cc).
   void ReadOnceCaughtUp(const Request& request);
   void ServeWaitingReads();
@@ -184,11 +236,17 @@ class Node : public Endpoint {
 
   void Read(const Request& request);
   void Propose(Request request);
-  void Answer(const Request& request, Reply reply);
+  // keys: those whose unconfirmed writes the reply waits for at a pair.
+  void Answer(const Request& request, Reply reply, const kv::KeySet& keys = {});
+  // Completes a reply that leaves now.
+  void Stamp(const Request& request, Reply* reply);
 
-  void Enqueue(Input input);
+  void Enqueue(Action input, bool is_write = false);
+  uint64_t GatherUs();
   void Wake(uint64_t delay_us);
+  void ReportFreeSpace();
   void RunGroup();
+  void StageGroup();
   void End();
   void BeginCommit();
   void FinishGroup();
@@ -196,12 +254,27 @@ class Node : public Endpoint {
   void AdvancePipeline();
   // Returns whether one of the groups has written anything.
   bool ReleaseGroups();
-  void SendMessages(kv::CommitPipeline::Sendable* sendable);
+  void SendMessages(std::vector<kv::OutgoingMessage> messages);
+  void SendAnswers(std::vector<kv::OutgoingAnswer> answers);
   void SendReplies(const std::vector<kv::Reply>& replies);
   void PollLinks();
   void PollLink(kv::PeerIndex peer, uint64_t now_ms);
   void BeginFlush(uint64_t commit);
   void EndByItself(Loss loss);
+
+  // A node of a pair (node_pair.cc).
+  void ToFailover(Action input);
+  void FeedFailover();
+  void RunLongCommand();
+  void KeepAliveDuringGroup();
+  bool IsUndoStalled();
+  void ConsiderInterruptingUndo();
+  void Publish();
+  void ShowConfirmedViews();
+  void ConnectHeartbeats();
+  void SendHeartbeat(std::optional<kv::OutgoingHeartbeat> outgoing);
+  void CallWitness(const kv::WitnessCall& call);
+  void Inspect(kv::RawNode::Write* write);
 
   const NodeIndex index_;
   uint64_t packets_sent_ = 0;
@@ -220,16 +293,24 @@ class Node : public Endpoint {
   uint64_t slow_commit_us_ = 0;
   uint64_t slow_flush_us_ = 0;
   bool fails_next_flush_ = false;
+  std::optional<kv::Exempt> full_disk_;
+  bool is_disk_short_ = false;
+  std::string witness_url_;
+  kv::VersionVector committed_writes_;
+  kv::VersionVector flushed_writes_;
+  uint64_t undo_crashes_ = 0;
+  std::optional<uint64_t> undo_resumes_ms_;
 
   // The state of the process.
   std::unique_ptr<kv::RawNode> node_;
-  kv::Replica* replica_ = nullptr;       // Its part.
-  std::vector<uint64_t> ended_flushes_;  // Not reported to the pipeline yet.
+  const kv::Replica* replica_ = nullptr;  // Its view.
+  std::vector<uint64_t> ended_flushes_;   // Not reported to the pipeline yet.
   bool is_flush_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;
   std::optional<View> view_;
-  kv::Readiness readiness_ = kv::Readiness::kStarting;  // After the latest released group.
+  kv::Readiness readiness_ = kv::Readiness::kStarting;  // Of the data that clients read.
   uint64_t first_group_us_ = 0;
+  uint64_t group_began_us_ = 0;
   uint64_t group_unix_us_ = 0;
   std::optional<JumpBudget> client_jumps_;
   std::optional<JumpBudget> peer_jumps_;
@@ -237,20 +318,40 @@ class Node : public Endpoint {
   bool serving_ = false;
   bool paused_ = false;
   bool stopping_ = false;
-  bool ending_ = false;                      // The group in progress is the last one.
-  std::vector<std::function<void()>> held_;  // Actions that wait for Resume.
-  std::vector<Input> inputs_;
+  bool ending_ = false;                          // The group in progress is the last one.
+  std::array<int, 4> hangs_ = {};                // By Thread.
+  std::vector<std::pair<Thread, Action>> held_;  // Actions that wait for their threads.
+  std::vector<Action> inputs_;
+  size_t queued_writes_ = 0;         // Among them.
   kv::Output* in_flight_ = nullptr;  // The group that is being committed.
   uint64_t wake_us_ = UINT64_MAX;    // When the next group begins.
   uint64_t next_poll_ms_ = 0;
-  std::vector<std::function<void()>> after_reservation_;
+  std::vector<Action> after_reservation_;
   std::map<kv::ProposalId, Request> waiting_;
   std::vector<Request> waiting_reads_;
   kv::ProposalId next_proposal_ = 1;
   std::vector<PeerLink> links_;  // By peer.
   std::optional<Trap> trap_;
-  std::optional<absl::Status> disk_full_;
-  kv::Exempt exempt_ = kv::Exempt::kNothing;  // While the disk is full.
+
+  // The further state of a pair's process.
+  std::unique_ptr<Port> port_;  // Null in a cluster.
+  std::unique_ptr<kv::PublishedRoute> published_;
+  kv::Route route_;
+  kv::ElectionState reported_state_;
+  std::deque<View> unconfirmed_views_;
+  std::vector<Action> failover_inputs_;
+  kv::LinkId heartbeat_link_ = 0;
+  uint64_t echoed_ms_ = 0;
+  uint64_t read_unix_ms_max_ = UINT64_MAX;  // As in ReadClock.
+  uint64_t busy_until_ms_ = 0;              // NodeMs runs ahead to this time while scripts run.
+  std::pair<uint64_t, bool> long_command_;
+  std::pair<uint64_t, bool> long_commit_;
+  std::optional<uint64_t> stuck_since_ms_;
+  // While a command takes time, nothing else moves the Lamport clock, so that the checks can follow it.
+  bool is_in_command_ = false;
+  std::vector<Action> after_command_;
+  bool is_kept_alive_ = false;
+  bool is_leaving_ = false;
 };
 
 // Whether the disk contains a record of this node as a member.

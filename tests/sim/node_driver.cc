@@ -16,9 +16,21 @@ constexpr uint64_t kFailingFlushUs = 200'000;
 
 }  // namespace
 
-void Node::Enqueue(Input input) {
+void Node::Enqueue(Action input, bool is_write) {
   inputs_.push_back(std::move(input));
-  Wake(20 + random_.Below(80));
+  queued_writes_ += is_write ? 1 : 0;
+  Wake(20 + random_.Below(80) + GatherUs());
+}
+
+// As in Driver::AwaitInputs.
+uint64_t Node::GatherUs() {
+  const bool has_only_writes =
+      !inputs_.empty() && queued_writes_ == inputs_.size() && failover_inputs_.empty();
+  if (plan_.gather_us == 0 || !has_only_writes || node_->IsInGroup() ||
+      !node_->ShouldGatherWrites(waiting_.size()))
+    return 0;
+  ++env_.tally->other["writes that gather"];
+  return plan_.gather_us;
 }
 
 void Node::Wake(uint64_t delay_us) {
@@ -26,9 +38,20 @@ void Node::Wake(uint64_t delay_us) {
   if (in_flight_ || wake_us_ <= time_us) return;
   wake_us_ = time_us;
   env_.scheduler->At(time_us, [this, time_us, process = process_] {
-    if (process != process_ || wake_us_ != time_us) return;
-    WhenRunning([this] { RunGroup(); });
+    if (process == process_ && wake_us_ == time_us) WhenRunning(Thread::kDriver, [this] { RunGroup(); });
   });
+}
+
+// The numbers are those of the rows of RawNode::ReportFreeSpace.
+void Node::ReportFreeSpace() {
+  constexpr uint64_t kReserveBytes = 64;
+  const uint64_t free_bytes = IsUndoStalled() || full_disk_ == kv::Exempt::kNothing ? 0
+                              : full_disk_ == kv::Exempt::kDeletions                ? kReserveBytes / 8
+                              : full_disk_                                          ? kReserveBytes / 2
+                                                                                    : UINT64_MAX;
+  is_disk_short_ = (plan_.short_disks >> index_ & 1) != 0 || free_bytes != UINT64_MAX;
+  node_->ReportFreeSpace(
+      {free_bytes, std::min(free_bytes, (is_disk_short_ ? 2 : 4) * kReserveBytes), kReserveBytes});
 }
 
 void Node::RunGroup() {
@@ -37,19 +60,30 @@ void Node::RunGroup() {
   if (serving_ && stopping_ && inputs_.empty()) {
     if (!unreleased_.empty()) return;  // Their replies still need counters.
     if (replica_->held_replies().empty()) return End();
-    replica_->EndReplicaWaits();
+    node_->EndReplicaWaits();
   }
+  ReportFreeSpace();
+  group_began_us_ = env_.scheduler->now_us();
   group_unix_us_ = WallUs();
   node_->Begin(group_unix_us_);
-  std::vector<Input> inputs;
-  inputs.swap(inputs_);
-  for (const Input& input : inputs) node_->Apply(input);
+  queued_writes_ = 0;
+  for (const Action& input : std::exchange(inputs_, {})) input();
   node_->RunWaitingWrites();
   PollLinks();
+  port_ ? RunLongCommand() : StageGroup();
+}
+
+void Node::StageGroup() {
+  if (serving_) FeedFailover();
   in_flight_ = node_->Stage();
-  // No Redis port holds these replies until their flush, so the pipeline has to.
-  for (kv::Reply& reply : in_flight_->replies) reply.is_undoable = false;
-  env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
+  env_.observer->OnAttempted(index_, *in_flight_, counter());
+  if (port_) {
+    published_->AddCommit(*node_);
+    read_unix_ms_max_ = in_flight_->next_expiry_unix_ms - 1;
+    std::vector<kv::OutgoingMessage> early = node_->TakeEarlySyncs();
+    env_.tally->other["Syncs that leave before their commit"] += early.size();
+    SendMessages(std::move(early));
+  }
   BeginCommit();
 }
 
@@ -71,27 +105,27 @@ void Node::End() {
     Answer(request, std::move(reply));
   }
   in_flight_ = node_->StageLast();
-  env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
+  env_.observer->OnAttempted(index_, *in_flight_, counter());
   BeginCommit();
 }
 
 void Node::BeginCommit() {
   if (in_flight_->batch.empty()) return FinishGroup();
   if (Trapped(Step::kBeforeAppend)) return;
+  const auto [long_ms, is_stuck] = std::exchange(long_commit_, {});
+  if (is_stuck) stuck_since_ms_ = NodeMs();
+  if (port_) KeepAliveDuringGroup();
   const uint64_t commit_us =
       random_.Between(plan_.commit_min_us, plan_.commit_max_us) / kCommitsPerFlush + slow_commit_us_;
-  env_.scheduler->After(commit_us, [this, process = process_] {
-    if (process != process_) return;
-    WhenRunning([this] { FinishGroup(); });
-  });
+  After(commit_us + 1000 * long_ms, Thread::kDriver, [this] { FinishGroup(); });
 }
 
-// Ends the process if DieAt has selected this step. Returns whether the process has ended.
+// Runs the trap if it is set for this step. Returns whether the process has ended.
 bool Node::Trapped(Step step) {
   if (!trap_ || trap_->step != step) return false;
-  const Loss loss = trap_->loss;
-  EndByItself(loss);
-  return true;
+  const uint64_t process = process_;
+  std::exchange(trap_, std::nullopt)->action();
+  return process != process_;
 }
 
 void Node::FinishGroup() {
@@ -103,6 +137,12 @@ void Node::FinishGroup() {
     return EndByItself(Loss::kProcess);
   }
   if (fails) env_.observer->OnSentAfterFailure(index_);
+  stuck_since_ms_.reset();
+  read_unix_ms_max_ = UINT64_MAX;
+  if (port_) {
+    committed_writes_ = replica_->version_vector();
+    readiness_ = replica_->readiness();
+  }
   env_.observer->OnCommitted(index_, output);
   for (const auto& read : std::exchange(output.reads, {})) read();
   unreleased_.push_back({node_->pipeline().awaited(), std::nullopt, replica_->readiness()});
@@ -111,26 +151,35 @@ void Node::FinishGroup() {
     unreleased_.back().view = View{disk_->undamaged().Snapshot(), replica_->version_vector(),
                                    replica_->LastWrites(), replica_->data_state().key_gc_watermark};
   }
-  AdvancePipeline();
+  WhenRunning(Thread::kDriver, [this] { AdvancePipeline(); });
 }
 
 // Runs between groups: after each commit, and when a flush ends.
 void Node::AdvancePipeline() {
-  const bool may_have_more_replicas = !ended_flushes_.empty() && !replica_->held_replies().empty();
+  bool needs_group = !ended_flushes_.empty() && !replica_->held_replies().empty();
   for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
   kv::RawNode::Ready ready = node_->TakeReady();
   if (ready.flush) BeginFlush(*ready.flush);
   const bool has_written = ReleaseGroups();
   if (has_written && Trapped(Step::kBeforeSend)) return;
-  SendMessages(&ready.sendable);
+  SendMessages(std::move(ready.sendable.messages));
+  SendAnswers(std::move(ready.sendable.answers));
+  SendHeartbeat(std::move(ready.heartbeat));
+  if (ready.witness_call) CallWitness(*ready.witness_call);
   if (has_written && Trapped(Step::kBeforeReply)) return;
+  if (port_ && !node_->IsInGroup()) {
+    const bool is_current = ready.output || node_->MaySkipGroup();
+    if (is_current) Publish();
+    needs_group |= !is_current || !failover_inputs_.empty();
+  }
   SendReplies(ready.sendable.replies);
+  if (ready.output) SendReplies(ready.output->replies);
   ServeWaitingReads();
   if (node_->IsInGroup()) return;
-  for (const std::function<void()>& run : std::exchange(after_reservation_, {})) run();
+  for (const Action& run : std::exchange(after_reservation_, {})) run();
   if (ending_) return EndByItself(Loss::kNothing);
-  if (!inputs_.empty() || stopping_ || may_have_more_replicas) return Wake(20);
-  Wake(1000 * std::min(kTickMs, node_->NextTimeoutMs()));
+  if (!inputs_.empty() || stopping_ || needs_group) return Wake(20 + GatherUs());
+  Wake(1000 * std::min(port_ ? 2 * kTickMs : kTickMs, node_->NextTimeoutMs()));
 }
 
 bool Node::ReleaseGroups() {
@@ -139,16 +188,20 @@ bool Node::ReleaseGroups() {
        unreleased_.pop_front()) {
     UnreleasedGroup& group = unreleased_.front();
     has_written |= group.view.has_value();
-    if (group.view) view_ = std::move(group.view);
-    readiness_ = group.readiness;
-    serving_ = true;
+    if (group.view && port_ && serving_) {
+      unconfirmed_views_.push_back(*std::move(group.view));
+    } else if (group.view) {
+      view_ = std::move(group.view);
+    }
+    if (!port_) readiness_ = group.readiness;
+    if (!std::exchange(serving_, true) && port_) ConnectHeartbeats();
     env_.observer->OnReleased(index_);
   }
   return has_written;
 }
 
-void Node::SendMessages(kv::CommitPipeline::Sendable* sendable) {
-  for (kv::OutgoingMessage& outgoing : sendable->messages) {
+void Node::SendMessages(std::vector<kv::OutgoingMessage> messages) {
+  for (kv::OutgoingMessage& outgoing : messages) {
     const PeerLink known = outgoing.peer < links_.size() ? links_[outgoing.peer] : PeerLink();
     const bool has_link = known.state == PeerLink::State::kUp && known.announced == known.link;
     const kv::LinkId link = has_link ? known.link : 0;
@@ -160,7 +213,10 @@ void Node::SendMessages(kv::CommitPipeline::Sendable* sendable) {
       env_.observer->OnMishap(packet, {Mishap::Kind::kLost, Mishap::Cause::kLinkGone});
     }
   }
-  for (kv::OutgoingAnswer& outgoing : sendable->answers) {
+}
+
+void Node::SendAnswers(std::vector<kv::OutgoingAnswer> answers) {
+  for (kv::OutgoingAnswer& outgoing : answers) {
     Packet packet{index_, NodeOfId(outgoing.to), outgoing.link, std::move(outgoing.answer), ++packets_sent_};
     env_.observer->OnSent(packet);
     env_.network->Send(std::move(packet));
@@ -169,19 +225,12 @@ void Node::SendMessages(kv::CommitPipeline::Sendable* sendable) {
 
 void Node::SendReplies(const std::vector<kv::Reply>& replies) {
   for (const kv::Reply& finished : replies) {
-    const auto it = waiting_.find(finished.id);
-    LAMPPOST_CHECK(it != waiting_.end(), "no client waits for this reply");
-    const Request request = std::move(it->second);
-    waiting_.erase(it);
+    const auto waiting = waiting_.extract(finished.id);
+    LAMPPOST_CHECK(!waiting.empty(), "no client waits for this reply");
     Reply reply;
     reply.status = finished.result.status();
-    if (finished.result.ok()) {
-      reply.written = *finished.result;
-      reply.session = view_->version_vector;
-      const auto& [counter, origin] = reply.written.version;
-      if (counter != 0) reply.session.Raise(origin, counter);
-    }
-    Answer(request, std::move(reply));
+    if (finished.result.ok()) reply.written = *finished.result;
+    Answer(waiting.mapped(), std::move(reply), kv::KeysOf(waiting.mapped().proposal));
   }
 }
 
@@ -192,13 +241,13 @@ void Node::BeginFlush(uint64_t commit) {
   const uint64_t mark = is_flush_failing_ ? 0 : disk_->FlushMark();
   const uint64_t flush_us =
       fails ? kFailingFlushUs : random_.Between(plan_.commit_min_us, plan_.commit_max_us) + slow_flush_us_;
-  env_.scheduler->After(flush_us, [this, commit, mark, fails, process = process_] {
-    if (process != process_) return;
+  After(flush_us, Thread::kFlushes, [this, commit, mark, fails, writes = committed_writes_] {
     if (fails || !disk_->FlushUpTo(mark).ok()) return EndByItself(Loss::kProcess);
+    if (mark != 0) flushed_writes_.RaiseAll(writes);
     env_.observer->OnFlushed(index_);
-    WhenRunning([this, commit] {
+    WhenRunning(Thread::kDriver, [this, commit] {
       ended_flushes_.push_back(commit);
-      if (!in_flight_) AdvancePipeline();
+      if (!in_flight_ && !is_in_command_) AdvancePipeline();
     });
   });
 }

@@ -18,11 +18,8 @@ void Node::ReadOnceCaughtUp(const Request& request) {
   const bool is_rejected = readiness_ != kv::Readiness::kReady;
   if (is_rejected || kv::MayServe(view_->version_vector, request.session)) return Read(request);
   waiting_reads_.push_back(request);
-  env_.scheduler->AfterMs(kSessionWaitMs,
-                          [this, client = request.client, attempt = request.attempt, process = process_] {
-                            if (process != process_) return;
-                            WhenRunning([this, client, attempt] { GiveUpRead(client, attempt); });
-                          });
+  After(1000 * kSessionWaitMs, Thread::kPort,
+        [this, client = request.client, attempt = request.attempt] { GiveUpRead(client, attempt); });
 }
 
 void Node::ServeWaitingReads() {

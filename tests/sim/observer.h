@@ -48,8 +48,7 @@ class Observer {
   // A node that is down has got another disk.
   virtual void OnDiskExchanged(NodeIndex) {}
 
-  // A node sends a message or an answer. Everything that it depends on is committed. If there is no link,
-  // OnMishap follows.
+  // A node sends a message or an answer. If there is no link, OnMishap follows.
   virtual void OnSent(const Packet&) {}
   // Something has happened to a packet that was sent.
   virtual void OnMishap(const Packet&, const Mishap&) {}
@@ -69,6 +68,10 @@ class Observer {
   // node has written the version itself, or received it.
   virtual void OnMerge(NodeIndex, const std::string& /*key*/, const std::optional<Timestamp>& /*held*/,
                        const kv::Version&) {}
+  // The present group takes back the node's latest writes of the key. OnMerge follows for an earlier version.
+  virtual void OnUndo(NodeIndex, const std::string& /*key*/, const std::optional<Timestamp>& /*earlier*/) {}
+  // The present group has spent Node::kInspectionUs on a script of a user who may not write.
+  virtual void OnInspected(NodeIndex) {}
   // The present group has handled a peer's message, and stored the merges of its concurrent versions.
   virtual void OnMessageMerged(NodeIndex) {}
   // A group is complete, and the clock shows `now`. Its batch may not reach the disk.
@@ -78,6 +81,8 @@ class Observer {
   // The oldest group that was waiting is as durable as the mode requires, according to the node. Clients now
   // read its data, and its output is about to leave.
   virtual void OnReleased(NodeIndex) {}
+  // The process is about to end before the commit of a group. Its Syncs may have left.
+  virtual void OnAbandoned(NodeIndex, const kv::Output&) {}
   // The disk has rejected a batch, which may be stored nevertheless. The process is about to end.
   virtual void OnCommitFailed(NodeIndex, const kv::Output&) {}
   // A node continues although the disk has rejected its batch.
@@ -85,11 +90,21 @@ class Observer {
   // Everything that was committed when the flush began is on stable storage.
   virtual void OnFlushed(NodeIndex) {}
 
+  // A node has read keys for a client. At a pair, the reply may still have to wait.
+  virtual void OnRead(NodeIndex, const Request&, const Reply&) {}
   // A node answers a client.
   virtual void OnReply(NodeIndex, const Request&, const Reply&) {}
 
   // A client's attempt has ended.
   virtual void OnOperation(const history::Operation&) {}
+
+  // The witness or the operator has let the node serve alone, or the node has returned that right.
+  virtual void OnClaim(NodeIndex, bool /*is_granted*/) {}
+  virtual void OnForced(NodeIndex) {}
+  // From now on, the faults are beyond those for which a pair promises to act as one store.
+  virtual void OnPromisesEnded() {}
+  // A pair has recovered from its faults so far.
+  virtual void OnRecovered(NodeIndex /*primary*/) {}
 
   // The simulator adds a text to the trace.
   virtual void OnNote(const std::string&) {}

@@ -14,85 +14,80 @@ class Observers : public Observer {
   // The observer must outlive this object.
   void Add(Observer* observer) { all_.push_back(observer); }
 
-  void OnStarted(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnStarted(node);
-  }
+  void OnStarted(NodeIndex node) override { Tell(&Observer::OnStarted, node); }
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override {
-    for (Observer* observer : all_) observer->OnStopped(node, loss, lost);
+    Tell(&Observer::OnStopped, node, loss, lost);
   }
-  void OnDiskExchanged(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnDiskExchanged(node);
-  }
-  void OnSent(const Packet& packet) override {
-    for (Observer* observer : all_) observer->OnSent(packet);
-  }
+  void OnDiskExchanged(NodeIndex node) override { Tell(&Observer::OnDiskExchanged, node); }
+  void OnSent(const Packet& packet) override { Tell(&Observer::OnSent, packet); }
   void OnMishap(const Packet& packet, const Mishap& mishap) override {
-    for (Observer* observer : all_) observer->OnMishap(packet, mishap);
+    Tell(&Observer::OnMishap, packet, mishap);
   }
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override {
-    for (Observer* observer : all_) observer->OnReceived(node, packet, now);
+    Tell(&Observer::OnReceived, node, packet, now);
   }
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override {
-    for (Observer* observer : all_) observer->OnRequest(node, request, now);
+    Tell(&Observer::OnRequest, node, request, now);
   }
   void OnAllowed(NodeIndex node, ClientIndex client, uint64_t counter) override {
-    for (Observer* observer : all_) observer->OnAllowed(node, client, counter);
+    Tell(&Observer::OnAllowed, node, client, counter);
   }
   void OnRefused(NodeIndex node, ClientIndex client, uint64_t counter, uint64_t now) override {
-    for (Observer* observer : all_) observer->OnRefused(node, client, counter, now);
+    Tell(&Observer::OnRefused, node, client, counter, now);
   }
   void OnProposed(NodeIndex node, const kv::Proposal& proposal,
                   const kv::VersionVector& version_vector) override {
-    for (Observer* observer : all_) observer->OnProposed(node, proposal, version_vector);
+    Tell(&Observer::OnProposed, node, proposal, version_vector);
   }
   void OnDescribed(NodeIndex node, kv::ProposalId id, const std::vector<kv::Operation>& operations) override {
-    for (Observer* observer : all_) observer->OnDescribed(node, id, operations);
-  }
-  void OnMessageMerged(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnMessageMerged(node);
+    Tell(&Observer::OnDescribed, node, id, operations);
   }
   void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                const kv::Version& version) override {
-    for (Observer* observer : all_) observer->OnMerge(node, key, held, version);
+    Tell(&Observer::OnMerge, node, key, held, version);
   }
+  void OnUndo(NodeIndex node, const std::string& key, const std::optional<Timestamp>& earlier) override {
+    Tell(&Observer::OnUndo, node, key, earlier);
+  }
+  void OnInspected(NodeIndex node) override { Tell(&Observer::OnInspected, node); }
+  void OnMessageMerged(NodeIndex node) override { Tell(&Observer::OnMessageMerged, node); }
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override {
-    for (Observer* observer : all_) observer->OnAttempted(node, output, now);
+    Tell(&Observer::OnAttempted, node, output, now);
   }
   void OnCommitted(NodeIndex node, const kv::Output& output) override {
-    for (Observer* observer : all_) observer->OnCommitted(node, output);
+    Tell(&Observer::OnCommitted, node, output);
   }
-  void OnReleased(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnReleased(node);
+  void OnReleased(NodeIndex node) override { Tell(&Observer::OnReleased, node); }
+  void OnAbandoned(NodeIndex node, const kv::Output& output) override {
+    Tell(&Observer::OnAbandoned, node, output);
   }
   void OnCommitFailed(NodeIndex node, const kv::Output& output) override {
-    for (Observer* observer : all_) observer->OnCommitFailed(node, output);
+    Tell(&Observer::OnCommitFailed, node, output);
   }
-  void OnSentAfterFailure(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnSentAfterFailure(node);
-  }
-  void OnFlushed(NodeIndex node) override {
-    for (Observer* observer : all_) observer->OnFlushed(node);
+  void OnSentAfterFailure(NodeIndex node) override { Tell(&Observer::OnSentAfterFailure, node); }
+  void OnFlushed(NodeIndex node) override { Tell(&Observer::OnFlushed, node); }
+  void OnRead(NodeIndex node, const Request& request, const Reply& reply) override {
+    Tell(&Observer::OnRead, node, request, reply);
   }
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override {
-    for (Observer* observer : all_) observer->OnReply(node, request, reply);
+    Tell(&Observer::OnReply, node, request, reply);
   }
-  void OnOperation(const history::Operation& operation) override {
-    for (Observer* observer : all_) observer->OnOperation(operation);
-  }
-  void OnNote(const std::string& what) override {
-    for (Observer* observer : all_) observer->OnNote(what);
-  }
-  void OnHealed() override {
-    for (Observer* observer : all_) observer->OnHealed();
-  }
-  void OnEnd() override {
-    for (Observer* observer : all_) observer->OnEnd();
-  }
-  void OnNotSettled(const std::string& what) override {
-    for (Observer* observer : all_) observer->OnNotSettled(what);
-  }
+  void OnOperation(const history::Operation& operation) override { Tell(&Observer::OnOperation, operation); }
+  void OnClaim(NodeIndex node, bool is_granted) override { Tell(&Observer::OnClaim, node, is_granted); }
+  void OnPromisesEnded() override { Tell(&Observer::OnPromisesEnded); }
+  void OnForced(NodeIndex node) override { Tell(&Observer::OnForced, node); }
+  void OnRecovered(NodeIndex primary) override { Tell(&Observer::OnRecovered, primary); }
+  void OnNote(const std::string& what) override { Tell(&Observer::OnNote, what); }
+  void OnHealed() override { Tell(&Observer::OnHealed); }
+  void OnEnd() override { Tell(&Observer::OnEnd); }
+  void OnNotSettled(const std::string& what) override { Tell(&Observer::OnNotSettled, what); }
 
  private:
+  template <typename Event, typename... Arguments>
+  void Tell(Event event, const Arguments&... arguments) {
+    for (Observer* observer : all_) (observer->*event)(arguments...);
+  }
+
   std::vector<Observer*> all_;
 };
 

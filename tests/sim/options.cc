@@ -8,12 +8,16 @@ namespace lamppost::sim {
 
 std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* argv) {
   CLI::App app(
-      "Simulates a cluster with random faults for each seed, and checks the guarantees of the design.",
+      "Simulates a cluster or a pair with random faults for each seed, and checks the guarantees of the "
+      "design.",
       "sim");
   Options options;
   double minutes = 0;
   app.add_option("--seeds", options.seeds, "Number of seeds to run")->capture_default_str();
   app.add_option("--first", options.first_seed, "First seed to run")->capture_default_str();
+  std::string shape;
+  CLI::Option* const shape_option = app.add_option("--shape", shape, "Run only the seeds of a cluster, a pair, or a pair with a witness")
+      ->check(CLI::IsMember({"cluster", "pair", "witness"}));
   CLI::Option* const minutes_option =
       app.add_option("--minutes", minutes, "Start no further seed after this many minutes")
           ->check(CLI::PositiveNumber);
@@ -60,11 +64,15 @@ std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* arg
       if (one != other) one->excludes(other);
     }
   }
+  for (CLI::Option* const one : {replay, shrink, plan, mutations}) one->excludes(shape_option);
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
     const int code = app.exit(error);
     return ExitNow{code == 0 ? 0 : 2};
+  }
+  for (size_t i = 0; i < kShapes; ++i) {
+    if (shape == NameOf(static_cast<Shape>(i))) options.shape = static_cast<Shape>(i);
   }
   if (minutes_option->count() > 0) options.minutes = minutes;
   // With --minutes alone, the number of seeds is unlimited.

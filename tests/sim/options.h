@@ -7,6 +7,8 @@
 #include <string>
 #include <variant>
 
+#include "tests/sim/plan.h"
+
 namespace lamppost::sim {
 
 struct Options {
@@ -15,8 +17,9 @@ struct Options {
   uint64_t first_seed = 1;
   uint64_t seeds = 1000;
   std::optional<double> minutes;
-  size_t jobs = 0;            // Threads; 0: one for each processor.
-  uint64_t failures_max = 5;  // A sweep ends after this number of failed seeds.
+  std::optional<Shape> shape;  // A sweep runs only the seeds of this shape.
+  size_t jobs = 0;             // Threads; 0: one for each processor.
+  uint64_t failures_max = 5;   // A sweep ends after this number of failed seeds.
 
   bool hashes = false;  // Print the trace hash of each seed.
   // The mode. At most one of the next four is set; otherwise the program runs a sweep. Each text is a seed,

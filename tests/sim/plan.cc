@@ -2,6 +2,17 @@
 
 namespace lamppost::sim {
 
+const char* NameOf(Shape shape) {
+  static constexpr const char* kNames[kShapes] = {"cluster", "pair", "witness"};
+  return kNames[static_cast<size_t>(shape)];
+}
+
+const char* NameOf(Step step) {
+  static constexpr const char* kNames[kSteps] = {"before-append", "before-sync", "before-send",
+                                                 "before-reply"};
+  return kNames[static_cast<size_t>(step)];
+}
+
 const char* NameOf(Rate rate) {
   static constexpr const char* kNames[kRates] = {"drop", "duplicate",  "reorder", "late",
                                                  "flip", "lose-reply", "recode"};
@@ -9,11 +20,29 @@ const char* NameOf(Rate rate) {
 }
 
 const char* NameOf(Act act) {
-  static constexpr const char* kNames[kActs] = {
-      "put",           "delete",     "write",  "get",        "scan",          "reuse",
-      "resolve",       "increment",  "expire", "put-fields", "delete-fields", "increment-fields",
-      "change-fields", "keep-loser", "add",    "raise",      "pop",           "move",
-      "refill",        "rename",     "take"};
+  static constexpr const char* kNames[kActs] = {"put",
+                                                "delete",
+                                                "write",
+                                                "get",
+                                                "scan",
+                                                "reuse",
+                                                "repeat",
+                                                "resolve",
+                                                "increment",
+                                                "expire",
+                                                "put-fields",
+                                                "delete-fields",
+                                                "increment-fields",
+                                                "change-fields",
+                                                "keep-loser",
+                                                "add",
+                                                "raise",
+                                                "pop",
+                                                "move",
+                                                "refill",
+                                                "rename",
+                                                "take",
+                                                "inspect"};
   return kNames[static_cast<size_t>(act)];
 }
 

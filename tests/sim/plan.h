@@ -1,4 +1,4 @@
-// Everything that determines a run: the cluster, the operations of its clients, and the faults. A plan is
+// Everything that determines a run: the nodes, the operations of its clients, and the faults. A plan is
 // generated from a seed (draw_plan.h) or read from a script (plan_text.h), for example a shrunk plan.
 //
 // Plain values.
@@ -8,6 +8,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -23,6 +24,11 @@ using ClientIndex = size_t;
 // A correct wall clock shows this time when the run begins. It leaves room to jump back by years.
 constexpr uint64_t kStartUnixMs = 1'800'000'000'000;
 
+enum class Shape { kCluster, kPair, kPairWithWitness };
+constexpr size_t kShapes = 3;
+// "cluster", "pair" or "witness".
+const char* NameOf(Shape shape);
+
 // Faults that can affect any message. The plan contains the probability of each one, per thousand.
 enum class Rate {
   kDrop,       // The message is lost.
@@ -37,8 +43,18 @@ constexpr size_t kRates = 7;
 // "drop", "duplicate", …
 const char* NameOf(Rate rate);
 
+// A moment within a group that writes.
+enum class Step {
+  kBeforeAppend,  // No part of the batch is written.
+  kBeforeSync,    // The batch is in the page cache, but not synced.
+  kBeforeSend,    // The batch is as durable as the mode requires, but nothing is sent.
+  kBeforeReply,   // The messages are sent, but no replies.
+};
+constexpr uint64_t kSteps = 4;
+const char* NameOf(Step step);
+
 // A planned fault: "strike" is the simulator's word for one occurrence of a fault. The meaning of the fields
-// depends on the fault (faults.cc).
+// depends on the fault (faults.cc and pair_faults.cc).
 struct Strike {
   uint64_t at_ms = 0;
   std::string fault;
@@ -46,7 +62,13 @@ struct Strike {
   NodeIndex other = 0;
   uint64_t for_ms = 0;
   uint64_t amount = 0;
+  // These two are only for a pair.
+  bool at_primary = false;        // If there is a primary, it takes the place of `node`.
+  std::optional<Step> step = {};  // The fault waits a moment for this step of the node.
 };
+
+// Not a fault. At this strike, the time of a pair's plan stands still until the pair has recovered.
+inline constexpr char kSettle[] = "settle";
 
 enum class Act {
   kPut,
@@ -55,6 +77,7 @@ enum class Act {
   kGet,
   kScan,
   kReuse,      // A put with the request id of an earlier write of the client.
+  kRepeat,     // Sends an acknowledged write of the client again, with its request id.
   kResolve,    // A put that resolves the conflicts of the key. Fails if there are none.
   kIncrement,  // Increments one key, or several at once.
   kExpire,     // Changes the expiry of one key or several. Without a time, it removes the expiry.
@@ -63,16 +86,17 @@ enum class Act {
   kIncrementFields,
   kChangeFields,  // Puts, deletes and increments several fields at once.
   kKeepLoser,     // Resolves the conflicts of the key or of its field by restoring the losers.
-  // The transactions of the Redis port on any kind of collection; see transactions.h.
+  // Transactions on collections, as those of the Redis port or of a load; see transactions.h.
   kAdd,
   kRaise,  // Increments fields or scores, and delivers entries of an existing stream. Otherwise adds.
   kPop,
-  kMove,    // Pops from the first key, and adds to the second.
-  kRefill,  // Adds, deletes the key, and adds again.
-  kRename,  // Of any type.
-  kTake,    // Reads the whole key, and deletes it.
+  kMove,     // Pops from the first key, and adds to the second.
+  kRefill,   // Adds, deletes the key, and adds again.
+  kRename,   // Of any type.
+  kTake,     // Reads the whole key, and deletes it.
+  kInspect,  // A slow script of a user who may not write.
 };
-constexpr size_t kActs = 21;
+constexpr size_t kActs = 23;
 const char* NameOf(Act act);
 inline bool ChangesFields(Act act) {
   return act >= Act::kPutFields && act <= Act::kChangeFields;
@@ -90,6 +114,11 @@ enum class Guard {
 };
 constexpr size_t kGuards = 4;
 const char* NameOf(Guard guard);
+
+// A window of this size holds few writes. The backlog is a multiple of the window.
+constexpr uint64_t kSmallWindowBytes = 2000;
+// An operation with this many fields makes a large collection.
+constexpr size_t kLargeSize = 26;
 
 // Most Puts of the keys from this number on write integers.
 constexpr size_t kFirstCounterKey = 1000;
@@ -117,7 +146,15 @@ struct ClientOperation {
   // the first field.
   std::string fields;
   kv::Value::Kind kind =
-      kv::Value::Kind::kMap;  // Only a transaction can have other kinds than maps and sets.
+      kv::Value::Kind::kMap;         // Only a transaction can have other kinds than maps and sets.
+  uint64_t padding_bytes = 0;        // Makes the string of a Put longer.
+  uint64_t timeout_ms = kTimeoutMs;  // Of each attempt.
+
+  static constexpr uint64_t kTimeoutMs = 800;
+  // Whether a cluster rejects it, or has no protocol for it.
+  bool NeedsPair() const {
+    return may_renew || act == Act::kInspect || (!fields.empty() && !kv::HasFields(kind));
+  }
 };
 
 // How links transport messages.
@@ -128,7 +165,8 @@ enum class Carriage {
 
 struct Plan {
   uint64_t seed = 0;  // For random choices during the run.
-  size_t nodes = 3;   // The initial members.
+  Shape shape = Shape::kCluster;
+  size_t nodes = 3;   // The initial members. A pair has two.
   size_t spares = 0;  // Further nodes, which are not members until a fault adds them.
   size_t clients = 3;
   uint64_t sessions = 0;  // The number of clients that have a session.
@@ -156,16 +194,27 @@ struct Plan {
   uint64_t floor_entries_min = 3;
   uint64_t element_visits_max = 1000;
   uint64_t index_page_bytes = 0;
-  // Unless it is 0, transactions may share an event, and wait up to this time for others.
-  uint64_t share_ms = 0;
+  uint64_t gather_us = 0;  // How long writes wait for others while the node asks for that.
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
-  // The number of an EvictionPolicy, and the size of the live data beyond which keys go or writes fail.
-  uint64_t eviction_policy = 0;
-  uint64_t live_bytes_max = 0;
   uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.
   uint64_t short_disks = 0;   // The nodes that give up absent members, as bits.
   uint64_t wall_skew_ms = 0;  // Each wall clock is wrong by up to this time, for the whole run.
+
+  // Only for a pair.
+  uint64_t timeout_min_ms = 2000;  // Each start of a node takes one of these two as its fail-over timeout.
+  uint64_t timeout_max_ms = 2000;
+  uint64_t wait_ms = 30000;  // As in FailoverOptions.
+  uint64_t share_ms = 0;     // Transactions wait up to this time for others, so that they share events.
+  // The number of an EvictionPolicy, and the size of the live data beyond which keys go or writes fail.
+  uint64_t eviction_policy = 0;
+  uint64_t live_bytes_max = 0;
+  uint64_t undo_group_bytes = 4u << 20;  // As in ReplicaOptions.
+  uint64_t undo_stalls = 0;              // 1: an undo of several groups outlasts every timer.
+  uint64_t undo_crashes = 0;             // This many crashes of each node interrupt such undos.
+  uint64_t entry_us = 0;                 // The time for which each version occupies a link.
+  uint64_t late_witness_percent = 0;     // Of its messages, which take up to 10 s longer.
+  uint64_t hurry_us = 0;                 // See Pair::Hurry. 0: clients keep to the plan.
 
   uint64_t faults_end_ms = 10000;  // The end of all faults.
   uint64_t events_max = Scheduler::kEventsMax;
@@ -173,6 +222,9 @@ struct Plan {
   std::vector<ClientOperation> client_operations;  // By time.
   std::vector<Strike> strikes;                     // By time.
 
+  bool IsPair() const { return shape != Shape::kCluster; }
+  bool HasWitness() const { return shape == Shape::kPairWithWitness; }
+  uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
   size_t machines() const { return nodes + spares; }
   uint64_t RateOf(Rate rate) const { return rates[static_cast<size_t>(rate)]; }
 };

@@ -5,10 +5,12 @@
 #include <sstream>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/pair_faults.h"
 
 namespace lamppost::sim {
 namespace {
@@ -40,16 +42,35 @@ constexpr NumberSetting kNumbers[] = {
     {"floor_entries_min", &Plan::floor_entries_min},
     {"element_visits_max", &Plan::element_visits_max},
     {"index_page_bytes", &Plan::index_page_bytes},
-    {"share_ms", &Plan::share_ms},
+    {"gather_us", &Plan::gather_us},
     {"commit_marks", &Plan::commit_marks},
-    {"eviction_policy", &Plan::eviction_policy},
-    {"live_bytes_max", &Plan::live_bytes_max},
     {"hybrid_nodes", &Plan::hybrid_nodes},
     {"short_disks", &Plan::short_disks},
     {"wall_skew_ms", &Plan::wall_skew_ms},
     {"faults_end_ms", &Plan::faults_end_ms},
     {"events_max", &Plan::events_max},
 };
+constexpr NumberSetting kPairNumbers[] = {
+    {"timeout_min_ms", &Plan::timeout_min_ms},
+    {"timeout_max_ms", &Plan::timeout_max_ms},
+    {"wait_ms", &Plan::wait_ms},
+    {"share_ms", &Plan::share_ms},
+    {"eviction_policy", &Plan::eviction_policy},
+    {"live_bytes_max", &Plan::live_bytes_max},
+    {"undo_group_bytes", &Plan::undo_group_bytes},
+    {"undo_stalls", &Plan::undo_stalls},
+    {"undo_crashes", &Plan::undo_crashes},
+    {"entry_us", &Plan::entry_us},
+    {"late_witness_percent", &Plan::late_witness_percent},
+    {"hurry_us", &Plan::hurry_us},
+};
+
+std::vector<NumberSetting> NumbersOf(const Plan& plan) {
+  std::vector<NumberSetting> settings(std::begin(kNumbers), std::end(kNumbers));
+  if (plan.IsPair()) settings.insert(settings.end(), std::begin(kPairNumbers), std::end(kPairNumbers));
+  return settings;
+}
+
 // Settings with a range.
 struct RangeSetting {
   const char* name;
@@ -77,6 +98,9 @@ std::string ToText(const ClientOperation& client_operation) {
   if (client_operation.replicas != 1) absl::StrAppend(&text, " replicas=", client_operation.replicas);
   if (client_operation.ttl_ms > 0) absl::StrAppend(&text, " ttl=", client_operation.ttl_ms);
   if (client_operation.until_ms > 0) absl::StrAppend(&text, " until=", client_operation.until_ms);
+  if (client_operation.padding_bytes > 0) absl::StrAppend(&text, " padding=", client_operation.padding_bytes);
+  if (client_operation.timeout_ms != ClientOperation::kTimeoutMs)
+    absl::StrAppend(&text, " timeout=", client_operation.timeout_ms);
   if (client_operation.guard != Guard::kNone) absl::StrAppend(&text, " if=", NameOf(client_operation.guard));
   if (client_operation.if_no_expiry) absl::StrAppend(&text, " if-no-expiry");
   if (client_operation.is_common) absl::StrAppend(&text, " common");
@@ -86,7 +110,9 @@ std::string ToText(const ClientOperation& client_operation) {
 
 std::string ToText(const Strike& strike) {
   return absl::StrCat("strike ", strike.at_ms, " ", strike.fault, " node=", NodeId(strike.node),
-                      " other=", NodeId(strike.other), " for=", strike.for_ms, " amount=", strike.amount);
+                      " other=", NodeId(strike.other), " for=", strike.for_ms, " amount=", strike.amount,
+                      strike.at_primary ? " at-primary" : "", strike.step ? " step=" : "",
+                      strike.step ? NameOf(*strike.step) : "");
 }
 
 bool ReadNode(absl::string_view text, NodeIndex* node) {
@@ -127,6 +153,10 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.ttl_ms);
     } else if (parts.first == "until") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.until_ms);
+    } else if (parts.first == "padding") {
+      is_valid = absl::SimpleAtoi(parts.second, &client_operation.padding_bytes);
+    } else if (parts.first == "timeout") {
+      is_valid = absl::SimpleAtoi(parts.second, &client_operation.timeout_ms);
     } else if (parts.first == "if") {
       is_valid = ReadName(parts.second, kGuards, &client_operation.guard);
     } else if (words[i] == "if-no-expiry") {
@@ -146,6 +176,7 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
     if (!is_valid) return false;
   }
   if (client_operation.keys.empty() != (client_operation.act == Act::kScan)) return false;
+  if (client_operation.NeedsPair() && !plan->IsPair()) return false;
   plan->client_operations.push_back(std::move(client_operation));
   return true;
 }
@@ -154,7 +185,9 @@ bool ReadStrike(const Words& words, Plan* plan) {
   Strike strike;
   if (words.size() < 3 || !absl::SimpleAtoi(words[1], &strike.at_ms)) return false;
   strike.fault = words[2];
-  if (FindFault(strike.fault) == nullptr) return false;
+  const bool exists = plan->IsPair() ? strike.fault == kSettle || FindPairFault(strike.fault, plan->shape)
+                                     : FindFault(strike.fault) != nullptr;
+  if (!exists) return false;
   for (size_t i = 3; i < words.size(); ++i) {
     const std::pair<std::string, std::string> parts = absl::StrSplit(words[i], absl::MaxSplits('=', 1));
     const bool is_valid =
@@ -162,7 +195,8 @@ bool ReadStrike(const Words& words, Plan* plan) {
         : parts.first == "other"  ? ReadNode(parts.second, &strike.other) && strike.other < plan->machines()
         : parts.first == "for"    ? absl::SimpleAtoi(parts.second, &strike.for_ms)
         : parts.first == "amount" ? absl::SimpleAtoi(parts.second, &strike.amount)
-                                  : false;
+        : parts.first == "step"   ? ReadName(parts.second, kSteps, &strike.step.emplace())
+                                  : (strike.at_primary = words[i] == "at-primary");
     if (!is_valid) return false;
   }
   plan->strikes.push_back(std::move(strike));
@@ -184,14 +218,19 @@ bool ReadSetting(const Words& words, Plan* plan) {
            plan->*setting.least <= plan->*setting.greatest;
   }
   if (words.size() != 2) return false;
-  for (const NumberSetting& setting : kNumbers) {
+  for (const NumberSetting& setting : NumbersOf(*plan)) {
     if (words[0] == setting.name) return absl::SimpleAtoi(words[1], &(plan->*setting.field));
   }
+  if (words[0] == "shape" && ReadName(words[1], kShapes, &plan->shape)) {
+    if (plan->IsPair()) plan->nodes = 2;
+    return true;
+  }
   if (words[0] == "nodes") {
-    return absl::SimpleAtoi(words[1], &plan->nodes) && plan->nodes >= 1 && plan->nodes <= kNodesMax;
+    return absl::SimpleAtoi(words[1], &plan->nodes) && plan->nodes >= 1 && plan->nodes <= kNodesMax &&
+           (!plan->IsPair() || plan->nodes == 2);
   }
   if (words[0] == "spares") {
-    return absl::SimpleAtoi(words[1], &plan->spares) && plan->spares <= 1;
+    return absl::SimpleAtoi(words[1], &plan->spares) && plan->spares <= (plan->IsPair() ? 0 : 1);
   }
   if (words[0] == "clients") {
     return absl::SimpleAtoi(words[1], &plan->clients) && plan->clients >= 1 && plan->clients <= kClientsMax;
@@ -210,11 +249,11 @@ bool ReadSetting(const Words& words, Plan* plan) {
 }  // namespace
 
 std::string ToText(const Plan& plan) {
-  std::string text =
-      absl::StrCat("nodes ", plan.nodes, "\nspares ", plan.spares, "\nclients ", plan.clients,
-                   "\ndurability ", plan.durability == kv::Durability::kSync ? "sync" : "interval",
-                   "\ncarriage ", plan.carriage == Carriage::kStream ? "stream" : "datagram", "\n");
-  for (const NumberSetting& setting : kNumbers) {
+  std::string text = absl::StrCat(
+      "shape ", NameOf(plan.shape), "\nnodes ", plan.nodes, "\nspares ", plan.spares, "\nclients ",
+      plan.clients, "\ndurability ", plan.durability == kv::Durability::kSync ? "sync" : "interval",
+      "\ncarriage ", plan.carriage == Carriage::kStream ? "stream" : "datagram", "\n");
+  for (const NumberSetting& setting : NumbersOf(plan)) {
     absl::StrAppend(&text, setting.name, " ", plan.*setting.field, "\n");
   }
   for (const RangeSetting& setting : kRanges) {
@@ -237,8 +276,12 @@ absl::StatusOr<Plan> FromText(absl::string_view text) {
     ++number;
     const Words words = absl::StrSplit(line.substr(0, line.find('#')), ' ', absl::SkipWhitespace());
     if (words.empty() || ReadSetting(words, &plan)) continue;
-    return absl::InvalidArgumentError(absl::StrCat("line ", number, " of the plan is invalid: ", line));
+    return absl::InvalidArgumentError(absl::StrCat("line ", number, " of the plan is invalid for the shape ", NameOf(plan.shape), ": ", line, "; see tests/sim/plan_text.h"));
   }
+  if (absl::StrContains(text, "faults_end_ms")) return plan;
+  const auto include = [&](const auto& line) { plan.faults_end_ms = std::max(plan.faults_end_ms, line.at_ms + 1); };
+  std::ranges::for_each(plan.client_operations, include);
+  std::ranges::for_each(plan.strikes, include);
   return plan;
 }
 
@@ -247,6 +290,7 @@ absl::StatusOr<Plan> ReadPlan(const std::string& path) {
   if (!file) return absl::NotFoundError(absl::StrCat("cannot open the plan file ", path));
   std::stringstream text;
   text << file.rdbuf();
+  if (text.str().empty()) return absl::InvalidArgumentError(absl::StrCat(path, " contains no plan"));
   return FromText(text.str());
 }
 

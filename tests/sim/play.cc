@@ -8,7 +8,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "tests/sim/draw_plan.h"
-#include "tests/sim/faults.h"
 
 namespace lamppost::sim {
 namespace {
@@ -26,10 +25,7 @@ std::string CountFaults(const Tally& tally) {
     const Rate rate = static_cast<Rate>(i);
     if (rate != Rate::kRecode) counts.emplace_back(NameOf(rate), tally.rates[i]);
   }
-  for (const Fault& fault : Faults()) {
-    const auto struck = tally.strikes.find(fault.name);
-    counts.emplace_back(fault.name, struck == tally.strikes.end() ? 0 : struck->second);
-  }
+  counts.insert(counts.end(), tally.strikes.begin(), tally.strikes.end());
   return Counts(counts);
 }
 
@@ -98,6 +94,7 @@ std::string ToText(const SweepSummary& summary) {
   absl::StrAppend(&text, "checked: ", Counts(summary.tally.checked), "\n");
   absl::StrAppend(&text, "writes:  ", Counts(summary.tally.fates), "\n");
   absl::StrAppend(&text, "exempt:  ", Counts(summary.tally.exemptions), "\n");
+  absl::StrAppend(&text, "ended:   ", Counts(summary.tally.promise_ends), "\n");
   absl::StrAppend(&text, "other:   ", Counts(summary.tally.other), "\n");
   return text;
 }

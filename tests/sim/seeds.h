@@ -14,6 +14,7 @@ namespace lamppost::sim {
 struct Seeds {
   uint64_t first_seed = 1;
   uint64_t seeds = 1000;
+  uint64_t stride = 1;             // From one seed to the next.
   uint64_t limit_ms = UINT64_MAX;  // No seed begins after this time.
   size_t threads = 1;
 };
@@ -28,12 +29,12 @@ uint64_t RunSeeds(const Seeds& seeds, PlayOne play, OnPlayed on_played) {
     return static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(elapsed).count());
   };
   std::mutex mutex;  // Guards the variables below, and on_played.
-  uint64_t next_seed = seeds.first_seed;
+  uint64_t begun = 0;
   bool ended = false;
   const auto work = [&] {
     std::unique_lock<std::mutex> lock(mutex);
-    while (!ended && next_seed - seeds.first_seed < seeds.seeds && elapsed_ms() < seeds.limit_ms) {
-      const uint64_t seed = next_seed++;
+    while (!ended && begun < seeds.seeds && elapsed_ms() < seeds.limit_ms) {
+      const uint64_t seed = seeds.first_seed + seeds.stride * begun++;
       lock.unlock();
       const auto played = play(seed);
       lock.lock();

@@ -43,10 +43,11 @@ TEST(DeterminismTest, TracingDoesNotChangeTheRun) {
 }
 
 TEST(PlanTextTest, RejectsAnInvalidLineWithItsNumber) {
-  for (const char* line : {"nodes 0", "nodes 27", "nodes", "colour red", "rate drop", "rate doom 5",
-                           "latency_us 9 1", "strike 5 meteor node=A", "strike 5 kill node=Z",
-                           "do 5 client=0 node=A put", "do x client=0 node=A get k1",
-                           "do 5 client=9 node=A put k1", "durability maybe", "carriage pigeon"}) {
+  for (const char* line :
+       {"nodes 0", "nodes 27", "nodes", "colour red", "rate drop", "rate doom 5", "latency_us 9 1",
+        "strike 5 meteor node=A", "strike 5 kill node=Z", "do 5 client=0 node=A put",
+        "do x client=0 node=A get k1", "do 5 client=9 node=A put k1", "durability maybe", "carriage pigeon",
+        "shape ring", "do 5 client=0 node=A add k1 items=a", "strike 5 hand-over node=A"}) {
     const absl::StatusOr<Plan> plan = FromText(absl::StrCat("# a plan\n", line, "\n"));
     ASSERT_FALSE(plan.ok()) << line;
     EXPECT_TRUE(absl::StrContains(plan.status().message(), "line 2")) << plan.status();
@@ -57,9 +58,10 @@ TEST(DrawPlanTest, CoversAllNodeCountsAndFaults) {
   std::set<size_t> nodes;
   std::set<std::string> faults;
   size_t without_strikes = 0;
-  for (uint64_t seed = 1; seed <= 400; ++seed) {
+  for (uint64_t seed = 1; seed <= 400 * kShapes; ++seed) {
     const Plan plan = DrawPlan(seed);
     nodes.insert(plan.nodes);
+    if (plan.IsPair()) continue;
     for (const Strike& strike : plan.strikes) faults.insert(strike.fault);
     without_strikes += plan.strikes.empty() ? 1 : 0;
     EXPECT_FALSE(plan.client_operations.empty());
@@ -82,7 +84,7 @@ TEST(FaultsTest, DoesNotCountAFaultWithoutEffect) {
 }
 
 TEST(ShrinkTest, RemovesPartsThatTheFailureDoesNotNeed) {
-  Plan plan = DrawPlan(7);
+  Plan plan = DrawPlan(6);
   plan.nodes = 5;
   plan.strikes = {{100, "kill", 1, 0, 50, 0}, {200, "pause", 2, 0, 50, 0}, {300, "kill", 0, 0, 50, 0}};
   const StillFails still_fails = [](const Plan& smaller) {

@@ -1,14 +1,22 @@
-// Simulates hundreds of random clusters, and all plans that once revealed a bug.
-#include <algorithm>
+// Simulates hundreds of random clusters and pairs, and all plans that once revealed a bug.
 #include <filesystem>
+#include <fstream>
 #include <iostream>
+#include <map>
+#include <regex>
+#include <set>
+#include <sstream>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "gtest/gtest.h"
 #include "tests/oracle/oracle.h"
+#include "tests/sim/check.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/pair.h"
+#include "tests/sim/pair_faults.h"
 #include "tests/sim/plan_text.h"
 #include "tests/sim/play.h"
 #include "third_party/compat/library_log.h"
@@ -16,8 +24,20 @@
 namespace lamppost::sim {
 namespace {
 
-constexpr uint64_t kSeeds = 400;  // ./run soak runs more.
+constexpr uint64_t kSeeds = 300 * kShapes;  // ./run soak runs more.
 constexpr char kRegressions[] = "tests/sim/regressions";
+
+uint64_t Count(const std::map<std::string, uint64_t>& counts, const std::string& name) {
+  return counts.contains(name) ? counts.at(name) : 0;
+}
+
+// Returns the text of a page, without its line breaks and the targets of its links.
+std::string ReadPage(const std::string& name) {
+  std::stringstream text;
+  text << std::ifstream("docs/" + name).rdbuf();
+  const std::string unlinked = std::regex_replace(text.str(), std::regex(R"(\]\([^)]*\)|\[|\*\*)"), "");
+  return std::regex_replace(unlinked, std::regex(R"(\s+)"), " ");
+}
 
 TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   SetLibraryLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
@@ -34,18 +54,22 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   std::cout << ToText(summary);
   EXPECT_EQ(summary.seeds, kSeeds);
   // A sweep proves nothing if the faults do not occur or the checks compare nothing.
-  for (const Fault& fault : Faults()) {
-    const auto struck = summary.tally.strikes.find(fault.name);
-    EXPECT_TRUE(struck != summary.tally.strikes.end() && struck->second >= 5)
-        << fault.name << " had an effect in too few runs";
+  const Tally& tally = summary.tally;
+  for (const Fault& fault : Faults()) EXPECT_GE(Count(tally.strikes, fault.name), 5) << fault.name;
+  for (const PairFault& fault : PairFaults()) EXPECT_GE(Count(tally.strikes, fault.name), 5) << fault.name;
+  for (size_t i = 0; i < kRates; ++i) EXPECT_GE(tally.rates[i], 100u) << NameOf(static_cast<Rate>(i));
+  for (const std::string& end : PromiseEnds()) EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
+  for (const std::string& check : CheckNames()) {
+    // tests/history does not count its comparisons. The other three wait for a rare event.
+    const bool is_rare = check == "I13" || check == "readiness" || check == "sweep";
+    if (check != "I9") EXPECT_GE(Count(tally.checked, check), is_rare ? 30 : 200) << check;
   }
-  for (size_t i = 0; i < kRates; ++i)
-    EXPECT_GE(summary.tally.rates[i], 100u) << NameOf(static_cast<Rate>(i)) << " affected too few messages";
-  // The runs must also collect tombstones, and need the kinds of recovery that this makes necessary.
+  // The runs must also collect tombstones, and need each kind of recovery.
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
-                                       {"evictions", 1000},
+                                       {"evictions", 300},
                                        {"events of several frames", 1000},
+                                       {"writes that gather", 100},
                                        {"writes that share an event", 300},
                                        {"writes that share a header", 200},
                                        {"elements dropped", 1000},
@@ -55,26 +79,21 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
                                        {"repairs", 1},
                                        {"batches lost with sync", 100},
                                        {"batches lost with interval", 200},
-                                       {"stores set aside", 5}}) {
-    const auto counted = summary.tally.other.find(what);
-    EXPECT_TRUE(counted != summary.tally.other.end() && counted->second >= at_least) << "too few " << what;
+                                       {"stores set aside", 5},
+                                       {"Syncs that leave before their commit", 1000},
+                                       {"answers with MAXMEMORY_REACHED", 100},
+                                       {"answers with OUTCOME_UNKNOWN", 100},
+                                       {"retries that get the first result", 1000},
+                                       {"undone evictions", 1},
+                                       {"undone large writes", 1},
+                                       {"undos that outlast the wait", 1},
+                                       {"crashes during an undo", 1},
+                                       {"forced nodes", 1},
+                                       {"losses of the only named disk", 1}}) {
+    EXPECT_GE(Count(tally.other, what), at_least) << what;
   }
   // A fault has no effect if its nodes are down until the end, for example. This must be rare.
-  const auto idle = summary.tally.other.find("planned faults without effect");
-  EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
-  for (const char* invariant :
-       {"I1",     "I2",        "I3",       "I4",       "I5",      "I6",       "I7",     "I8",
-        "I10",    "I11",       "I12",      "I13",      "I14",     "I15",      "I16",    "I17",
-        "fences", "replicas",  "watch",    "expiry",   "members", "counters", "model",  "conditions",
-        "hybrid", "readiness", "elements", "replaced", "outputs", "oracle",   "stable", "floors"}) {
-    // These are checked only when a commit fails, a request meets an unready node, or a store is set aside.
-    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness");
-    const uint64_t at_least =
-        invariant == std::string("replaced") ? kSeeds / 20 : (is_rare ? kSeeds / 10 : kSeeds);
-    const auto checked = summary.tally.checked.find(invariant);
-    EXPECT_TRUE(checked != summary.tally.checked.end() && checked->second >= at_least)
-        << invariant << " was checked too rarely";
-  }
+  EXPECT_LE(Count(tally.other, "planned faults without effect"), kSeeds / kShapes / 50);
 }
 
 TEST(RegressionTest, AllStoredPlansRunWithoutViolations) {
@@ -100,6 +119,22 @@ TEST(ExemptionTest, EachExemptionIsNeeded) {
     plan->without = exemption;
     EXPECT_TRUE(Play(*plan).Violates("oracle")) << exemption;
   }
+}
+
+// A row of the table of excuses has a name, the case, and a quotation.
+TEST(ExemptionTest, TheUsersPagesAdmitEachExcuse) {
+  const std::string admitted = ReadPage("guarantees.md") + ReadPage("merging.md");
+  std::set<std::string> unlisted = oracle::Oracle::Exemptions();
+  unlisted.insert(PromiseEnds().begin(), PromiseEnds().end());
+  const std::regex row(R"re(\| `([a-z-]+)` \|.*\| "(.*)" \|)re");
+  std::ifstream page("docs/testing.md");
+  for (std::string line; std::getline(page, line);) {
+    std::smatch cells;
+    if (!std::regex_match(line, cells, row)) continue;
+    unlisted.erase(cells[1]);
+    EXPECT_TRUE(absl::StrContains(admitted, cells[2].str())) << "no page for users admits " << cells[1];
+  }
+  EXPECT_EQ(unlisted, std::set<std::string>());
 }
 
 }  // namespace

@@ -18,6 +18,7 @@ struct Tally {
   // As in oracle::Verdict.
   std::map<std::string, uint64_t> fates;
   std::map<std::string, uint64_t> exemptions;
+  std::map<std::string, uint64_t> promise_ends;  // By the names of PromiseEnds().
   std::map<std::string, uint64_t> other;
 
   void Hit(Rate rate) { ++rates[static_cast<size_t>(rate)]; }
@@ -28,6 +29,7 @@ struct Tally {
     for (const auto& [name, count] : more.checked) checked[name] += count;
     for (const auto& [name, count] : more.fates) fates[name] += count;
     for (const auto& [name, count] : more.exemptions) exemptions[name] += count;
+    for (const auto& [name, count] : more.promise_ends) promise_ends[name] += count;
     for (const auto& [name, count] : more.other) other[name] += count;
   }
   friend bool operator==(const Tally& a, const Tally& b) = default;

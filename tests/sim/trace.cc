@@ -112,7 +112,7 @@ void TraceText::OnCommitFailed(NodeIndex node, const kv::Output&) {
 
 void TraceText::OnOperation(const history::Operation& operation) {
   static constexpr const char* kOutcomes[] = {"ok", "failed", "unknown"};
-  Line(absl::StrCat("client ", operation.client,
+  Line(absl::StrCat("client ", operation.client % (1 << 16),
                     operation.kind == history::Kind::kWrite ? " writes" : " reads", DescribeItems(operation),
                     " at ", operation.node, ": ", kOutcomes[static_cast<int>(operation.outcome)], " ",
                     operation.error, operation.version.counter > 0 ? ToString(operation.version) : ""));

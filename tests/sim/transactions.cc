@@ -165,6 +165,10 @@ std::vector<kv::Operation> DescriptionOf(const ClientOperation& planned, const s
       moved.value = WithNextNames(*moved.value, *transaction->list_names());
     return {take, {last, kv::action::Put{*moved.value, kv::Expiry::At(moved.expires_unix_ms)}}};
   }
+  if (planned.act == Act::kInspect) {
+    ReadWhole(first, transaction);
+    return {};
+  }
   if (planned.act == Act::kTake) {
     if (!transaction->Exists(first)) transaction->Open(first, planned.kind);
     const kv::Value taken = ReadWhole(first, transaction).value.value_or(kv::Value{planned.kind, ""});

@@ -3,6 +3,7 @@
 #define LAMPPOST_TESTS_SIM_WIRE_H_
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <variant>
@@ -12,6 +13,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/proposal.h"
 #include "tests/history/history.h"
+#include "tests/model/model.h"
 #include "tests/sim/plan.h"
 
 namespace lamppost::sim {
@@ -44,6 +46,10 @@ struct Request {
   std::optional<ClientOperation> transaction;
   std::vector<std::string> keys;  // The keys to read; empty: a scan of all keys.
   kv::VersionVector session;      // Only for a read. The session of a write is in its proposal.
+  // These three are only for a pair.
+  bool is_redis = false;     // It uses the Redis protocol, which has no clocks and no sessions.
+  uint64_t deadline_us = 0;  // Its client gives up then.
+  uint64_t call = 0;         // Names it at the port of its node.
 
   bool IsWrite() const { return !proposal.operations.empty(); }
 };
@@ -56,6 +62,9 @@ struct Reply {
   kv::WriteResult written;
   std::vector<history::Item> items;  // The result of a read.
   kv::VersionVector session;
+  NodeIndex node = 0;    // That has answered. At a pair, it need not be the one that the client has asked.
+  uint64_t unix_ms = 0;  // The time by which a read has judged expiries.
+  std::map<std::string, model::Reading> contents;  // At a pair, a read also returns all elements.
 };
 
 }  // namespace lamppost::sim

@@ -1,5 +1,4 @@
 #include "tests/sim/world.h"
-#include "services/kv/core/replication/messages.h"
 
 #include <algorithm>
 #include <set>
@@ -13,11 +12,13 @@
 #include "services/kv/core/value/limits.h"
 #include "tests/history/checks.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/pair_faults.h"
 
 namespace lamppost::sim {
 namespace {
 
 constexpr uint64_t kStrikeRetryMs = 20;
+constexpr uint64_t kTrapMs = 50;  // How long a fault waits for its step.
 constexpr uint64_t kNoEffectMs = 2500;
 // How long the fault phase may be extended until every fault has taken effect.
 constexpr uint64_t kOvertimeMs = 60000;
@@ -62,6 +63,11 @@ class World::Bookkeeper : public Observer {
                              : kv::IsElementKey(removed.key) ? "elements dropped"
                                                              : "values removed by a full Sync"];
     }
+    for (const Write* undone : world_->facts_.UndoneBy(node)) {
+      ++world_->tally_.other[undone->is_eviction                    ? "undone evictions"
+                             : undone->changes.size() >= kLargeSize ? "undone large writes"
+                                                                    : "other undone writes"];
+    }
     const kv::Replica& replica = world_->nodes_[node]->replica();
     if (replica.members().HasGivenUpAny())
       world_->tally_.other["versions dropped without a member"] += world_->facts_.removed().size();
@@ -77,6 +83,10 @@ class World::Bookkeeper : public Observer {
   void OnOperation(const history::Operation& operation) override {
     if (operation.outcome == history::Outcome::kOk && operation.kind == history::Kind::kWrite) {
       for (const history::Item& item : operation.items) world_->acknowledged_deletes_ += item.value ? 0 : 1;
+    }
+    if (operation.replayed) ++world_->tally_.other["retries that get the first result"];
+    for (const char* const reason : {"OUTCOME_UNKNOWN", "MAXMEMORY_REACHED"}) {
+      if (operation.error == reason) ++world_->tally_.other[absl::StrCat("answers with ", reason)];
     }
     if (operation.client >= world_->plan_.clients && operation.error == "OVERLOADED") world_->Struck("flood");
     world_->history_.operations.push_back(operation);
@@ -100,12 +110,16 @@ World::World(const Plan& plan, const std::vector<Observer*>& observers)
   for (Observer* observer : observers) observers_.Add(observer);
 
   network_ = std::make_unique<Network>(plan_, random_.Fork('n'), &scheduler_, &tally_, &observers_);
+  if (plan_.IsPair()) witness_ = std::make_unique<Witness>(&scheduler_, network_.get(), &observers_);
   std::vector<Endpoint*> endpoints;
   for (NodeIndex i = 0; i < plan_.machines(); ++i) {
     Node::Environment environment;
     environment.scheduler = &scheduler_;
     environment.network = network_.get();
     environment.observer = &observers_;
+    environment.tally = &tally_;
+    environment.witness = witness_.get();
+    environment.nodes = &nodes_;
     environment.reply = [this](sim::Reply reply) { Reply(std::move(reply)); };
     environment.on_self_stop = [this](NodeIndex node, Loss) { OnSelfStop(node); };
     nodes_.push_back(std::make_unique<Node>(i, plan_, random_.Fork(i), std::move(environment)));
@@ -114,11 +128,10 @@ World::World(const Plan& plan, const std::vector<Observer*>& observers)
   network_->Attach(std::move(endpoints));
   facts_.Watch(&nodes_);
   facts_.Watch(&scheduler_);
-  for (ClientIndex i = 0; i < plan_.clients + kFlooders; ++i) {
-    const auto send = [this](NodeIndex node, Request request) { Deliver(node, std::move(request)); };
-    clients_.push_back(std::make_unique<Client>(i, plan_, random_.Fork(1000 + i),
-                                                Client::Environment{&scheduler_, &observers_, send}));
-  }
+  while (clients_.size() < plan_.clients + kFlooders) AddClient();
+  if (!plan_.IsPair()) return;
+  pair_ = std::make_unique<Pair>(this, &findings_);
+  observers_.Add(pair_.get());
 }
 
 World::~World() = default;
@@ -204,14 +217,33 @@ void World::OnSelfStop(NodeIndex node) {
 
 // ---- Clients
 
+Client* World::AddClient() {
+  const ClientIndex index = clients_.size();
+  const auto send = [this](NodeIndex node, Request request) { Deliver(node, std::move(request)); };
+  clients_.push_back(std::make_unique<Client>(index, plan_, random_.Fork(1000 + index),
+                                              Client::Environment{&scheduler_, &observers_, send}));
+  return clients_.back().get();
+}
+
+Client* World::IdleClient() {
+  const auto idle =
+      std::find_if(clients_.begin() + plan_.clients, clients_.end(), std::mem_fn(&Client::IsIdle));
+  return idle == clients_.end() ? AddClient() : idle->get();
+}
+
+// The clients of a pair run on its hosts.
+uint64_t World::ClientLatencyUs() {
+  return pair_ ? random_.Between(50, 200) : random_.Between(plan_.latency_min_us, plan_.latency_max_us);
+}
+
 void World::Deliver(NodeIndex node, Request request) {
-  const uint64_t latency_us = random_.Between(plan_.latency_min_us, plan_.latency_max_us);
-  scheduler_.After(latency_us, [this, node, request = std::move(request)]() mutable {
+  scheduler_.After(ClientLatencyUs(), [this, node, request = std::move(request)]() mutable {
     if (nodes_[node]->IsServing()) return nodes_[node]->OnRequest(std::move(request));
     sim::Reply refused;
     refused.client = request.client;
     refused.attempt = request.attempt;
     refused.clock = request.clock;
+    refused.node = node;
     refused.status =
         MakeError(absl::StatusCode::kUnavailable, "CONNECTION_REFUSED", "no process is listening");
     Reply(std::move(refused));
@@ -220,9 +252,12 @@ void World::Deliver(NodeIndex node, Request request) {
 
 void World::Reply(sim::Reply reply) {
   if (reply.client >= clients_.size()) return;
-  if (reply.status.ok() && reply.written.version.counter > 0 && network_->Strikes(Rate::kLoseReply)) return;
-  const uint64_t latency_us = random_.Between(plan_.latency_min_us, plan_.latency_max_us);
-  scheduler_.After(latency_us, [this, reply = std::move(reply)] { clients_[reply.client]->OnReply(reply); });
+  const bool is_probe = pair_ && reply.client >= plan_.clients;
+  if (!is_probe && reply.status.ok() && reply.written.version.counter > 0 &&
+      network_->Strikes(Rate::kLoseReply))
+    return;
+  scheduler_.After(ClientLatencyUs(),
+                   [this, reply = std::move(reply)] { clients_[reply.client]->OnReply(reply); });
 }
 
 // ---- The run
@@ -239,20 +274,70 @@ void World::Strike(const sim::Strike& strike) {
   });
 }
 
-void World::RunFaultPhase() {
-  for (const ClientOperation& client_operation : plan_.client_operations) {
-    scheduler_.At(client_operation.at_ms * 1000,
-                  [this, &client_operation] { clients_[client_operation.client]->Take(client_operation); });
+// A pair gets each fault once, at its time.
+void World::StrikePair(sim::Strike strike) {
+  if (const Node* const primary = strike.at_primary ? pair_->InSyncPrimary() : nullptr)
+    strike.node = primary->index();
+  strike.other = 1 - strike.node;
+  pair_->BeginFault();
+  pair_->LastsFor(strike.for_ms + kTrapMs);
+  const auto has_struck = std::make_shared<bool>(false);
+  const auto apply = [this, strike, has_struck] {
+    if (std::exchange(*has_struck, true)) return;
+    Note(absl::StrCat("FAULT ", strike.fault, " at ", NodeId(strike.node), " for ", strike.for_ms, " ms"));
+    if (!FindPairFault(strike.fault, plan_.shape)->strike(this, strike)) return GiveUp(strike.fault);
+    // A write that arrives late is only wrong if a client has seen the data without it.
+    if (strike.for_ms > 3000) pair_->Hurry(strike.for_ms - 300, 150);
+    pair_->Hurry(strike.for_ms, 100);
+  };
+  Node* const node = nodes_[strike.node].get();
+  if (!strike.step || !node->IsUp() || node->IsTrapped()) return apply();
+  node->SetTrap(*strike.step, apply);
+  scheduler_.AfterMs(kTrapMs, [=] {
+    if (!*has_struck) node->RemoveTrap();
+    apply();
+  });
+}
+
+bool World::AwaitRecovery() {
+  if (pair_->AwaitRecovery()) return true;
+  observers_.OnNotSettled(absl::StrCat("the nodes are not in sync with one primary; ", DescribeUnsettled()));
+  return false;
+}
+
+bool World::RunFaultPhase() {
+  auto operation = plan_.client_operations.begin();
+  auto strike = plan_.strikes.begin();
+  uint64_t from_ms = 0;  // In the time of the plan.
+  for (bool is_last = false; !is_last;) {
+    if (pair_ && !AwaitRecovery()) return false;
+    if (pair_) pair_->Hurry(0, 200);
+    const auto end =
+        std::find_if(strike, plan_.strikes.end(), [](const auto& each) { return each.fault == kSettle; });
+    is_last = end == plan_.strikes.end();
+    const uint64_t until_ms = is_last ? std::max(plan_.faults_end_ms, from_ms) : end->at_ms;
+    const uint64_t offset_us = scheduler_.now_us() - 1000 * from_ms;
+    for (; operation != plan_.client_operations.end() && (is_last || operation->at_ms < until_ms);
+         ++operation)
+      scheduler_.At(offset_us + 1000 * operation->at_ms,
+                    [this, operation] { clients_[operation->client]->Take(*operation); });
+    for (; strike != end; ++strike)
+      scheduler_.At(offset_us + 1000 * strike->at_ms,
+                    [this, strike] { pair_ ? StrikePair(*strike) : Strike(*strike); });
+    if (!is_last) ++strike;
+    scheduler_.RunUntil(offset_us + 1000 * until_ms);
+    from_ms = until_ms;
   }
-  for (const sim::Strike& strike : plan_.strikes) {
-    scheduler_.At(strike.at_ms * 1000, [this, &strike] { Strike(strike); });
+  if (pair_) {
+    pair_->AwaitEndOfFaults();
+    return true;
   }
-  scheduler_.RunUntil(plan_.faults_end_ms * 1000);
   const uint64_t overtime_end_us = (plan_.faults_end_ms + kOvertimeMs) * 1000;
   while (!IdleFaults().empty() && scheduler_.now_us() < overtime_end_us) {
     CauseCommit(random_.Below(plan_.nodes));
     scheduler_.RunUntil(scheduler_.now_us() + kRoundMs * 1000);
   }
+  return true;
 }
 
 void World::CauseCommit(NodeIndex node) {
@@ -260,6 +345,9 @@ void World::CauseCommit(NodeIndex node) {
   client_operation.client = plan_.clients + random_.Below(kFlooders);
   client_operation.node = node;
   client_operation.keys = {random_.Below(5)};
+  // A node at its limit rejects a Put, but still commits a Delete.
+  if (plan_.live_bytes_max != 0) client_operation.act = Act::kDelete;
+  if (pair_) return IdleClient()->Take(client_operation);
   clients_[client_operation.client]->Take(client_operation);
 }
 
@@ -351,7 +439,7 @@ void World::AwaitChange(NodeIndex at, NodeIndex other, Node::Change change, cons
 
 bool World::IsSettled() const {
   for (const std::unique_ptr<Node>& node : nodes_) {
-    if (!node->IsSettled() || node->disk()->IsDamaged()) return false;
+    if (!node->IsSettled() || node->disk()->IsDamaged() || node->HasUndoLog()) return false;
     // An element of an unfinished Sync waits for its header, even if that was lost with a disk.
     const kv::DataState& data = node->replica().data_state();
     if (data.sweeps > 0 && data.received.IsCoveredBy(data.version_vector)) return false;
@@ -360,7 +448,7 @@ bool World::IsSettled() const {
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
   }
-  return !FindOverdueKey();
+  return (!pair_ || pair_->SafePrimary() != nullptr) && !FindOverdueKey();
 }
 
 // Returns a key whose value the cluster should have removed, because it has long expired on all wall clocks.
@@ -375,7 +463,7 @@ std::optional<std::string> World::FindOverdueKey() const {
 }
 
 std::string World::DescribeUnsettled() const {
-  std::string what = "the cluster has not converged:";
+  std::string what = "the nodes have not converged:";
   if (const auto key = FindOverdueKey())
     absl::StrAppend(&what, " the expired value of ", absl::CEscape(*key), " stays;");
   for (ClientIndex i = 0; i < clients_.size(); ++i) {
@@ -423,6 +511,7 @@ bool World::Settle() {
 
 std::vector<std::string> World::IdleFaults() const {
   std::set<std::string> idle;
+  if (pair_) return {};
   for (const sim::Strike& strike : plan_.strikes) {
     if (tally_.strikes.count(strike.fault) == 0) idle.insert(strike.fault);
   }
@@ -477,14 +566,14 @@ history::History World::TakeHistory() {
 
 Result World::Run() {
   Result result;
-  for (NodeIndex i = 0; i < plan_.nodes; ++i) StartNode(i);
-  RunFaultPhase();
+  for (NodeIndex i = 0; i < plan_.nodes; ++i) pair_ ? StartAfter(i, random_.Below(300)) : StartNode(i);
+  bool settled = RunFaultPhase();
   result.idle_faults = IdleFaults();
   tally_.other["planned faults without effect"] += result.idle_faults.size();
   Heal();
-  bool settled = Settle();
+  settled = settled && (!pair_ || AwaitRecovery()) && Settle();
   result.settle_ms = scheduler_.now_ms() - healed_ms_;
-  if (settled) {
+  if (settled && !pair_) {
     network_->ReleaseLate();
     scheduler_.RunUntil(scheduler_.now_us() + 1500000);
     settled = Settle();

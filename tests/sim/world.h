@@ -1,4 +1,4 @@
-// Runs a plan: a cluster and its clients, with faults, observed by the checks.
+// Runs a plan: a cluster or a pair and its clients, with faults, observed by the checks.
 //
 // A run has three phases. First, faults occur. Then they end, and all calls must end and all nodes must
 // converge in bounded time. Finally, delayed copies of old messages arrive and must not change anything.
@@ -20,6 +20,7 @@
 #include "tests/sim/network.h"
 #include "tests/sim/node.h"
 #include "tests/sim/observers.h"
+#include "tests/sim/pair.h"
 #include "tests/sim/plan.h"
 #include "tests/sim/scheduler.h"
 #include "tests/sim/tally.h"
@@ -55,6 +56,13 @@ class World {
   Network* network() { return network_.get(); }
   Node* node(NodeIndex index) { return nodes_[index].get(); }
   Client* client(ClientIndex index) { return clients_[index].get(); }
+  // Returns an additional client that has nothing to do.
+  Client* IdleClient();
+  // These two are null in a cluster.
+  Pair* pair() { return pair_.get(); }
+  Witness* witness() { return witness_.get(); }
+  Observer* observer() { return &observers_; }
+  Tally* tally() { return &tally_; }
   Random* random() { return &random_; }
   Facts* facts() { return &facts_; }
   bool IsHealed() const { return healed_; }
@@ -97,7 +105,12 @@ class World {
   void StartNode(NodeIndex node);
   void Supervise(NodeIndex node);
   void Strike(const sim::Strike& strike);
-  void RunFaultPhase();
+  void StrikePair(sim::Strike strike);
+  // Both return false if a pair has not recovered from a fault.
+  bool RunFaultPhase();
+  bool AwaitRecovery();
+  Client* AddClient();
+  uint64_t ClientLatencyUs();
   void Heal();
   uint64_t SettleUs() const;
   bool Settle();
@@ -122,7 +135,9 @@ class World {
   std::vector<std::unique_ptr<Check>> checks_;
   std::unique_ptr<Bookkeeper> bookkeeper_;
   std::unique_ptr<Network> network_;
+  std::unique_ptr<Witness> witness_;
   std::vector<std::unique_ptr<Node>> nodes_;
+  std::unique_ptr<Pair> pair_;
   std::vector<std::unique_ptr<Client>> clients_;  // The plan's clients, then the additional ones.
   std::map<NodeIndex, Stop> stops_;
   bool healed_ = false;

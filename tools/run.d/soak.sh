@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
-# soak: simulate clusters or function servers with faults, one for each seed
+# soak: simulate clusters, pairs or function servers with faults, one for each seed
 #
-# usage: ./run soak [--seeds N] [--minutes M] [--first SEED] [--jobs J]
+# usage: ./run soak [--seeds N] [--minutes M] [--first SEED] [--jobs J] [--shape cluster|pair|witness]
 #        ./run soak --replay SEED|FILE [--brief]      run one seed and print all events
 #                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl .playground
 #        ./run soak --shrink SEED|FILE [--out FILE]   make a failed run as small as possible
-#        ./run soak --functions [OPTION…]             function servers instead of clusters
-#        ./run soak --failover [OPTION…]              clusters with a primary for the Redis port
-#        ./run soak --sanitize [SIMULATOR] …          with AddressSanitizer and UBSan in the pure folders
-#        ./run soak [SIMULATOR] --help                list all options; SIMULATOR is --functions or --failover
+#        ./run soak --functions [OPTION…]             function servers instead of nodes
+#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UBSan in the pure folders
+#        ./run soak [--functions] --help              list all options
 # Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/testing.md describes the faults
 # and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -28,11 +27,10 @@ if [ "${1:-}" = --sanitize ]; then
 fi
 simulator=tests/sim
 options=("$@")
-case ${1:-} in
-  --functions) simulator=tests/rpc_sim ;;
-  --failover) simulator=tests/failover_sim ;;
-esac
-[ "$simulator" = tests/sim ] || options=(--jobs "$(nproc)" "${@:2}")
+if [ "${1:-}" = --functions ]; then
+  simulator=tests/rpc_sim
+  options=(--jobs "$(nproc)" "${@:2}")
+fi
 need_build_tools
 say "building"
 run_bazel build --config="$config" "//$simulator:sim" >&2

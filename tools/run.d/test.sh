@@ -3,7 +3,8 @@
 #
 # usage: ./run test [--extended | --all]
 # Installs missing packages and runs, also after a failure:
-#   1. the tests of `bazel test //...`: //:unit_tests, //:labs, which includes grpcurl, and //:smoke_tests
+#   1. the tests of `bazel test //...`: //:unit_tests, //:labs, which includes grpcurl, and //:smoke_tests;
+#      the simulator plays ten seeds of each shape
 # --extended adds the other steps that CI runs (about 30 minutes in all on 2 cores):
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and fail-overs
@@ -13,7 +14,7 @@
 #      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
 # --all also adds, for releases and large changes (about six hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow, which docs/testing.md lists; the other examples of docs/clients.md; ./run shop;
-#      ./run soak with 1,000 further seeds, and with 10,000 of the fail-over without a witness and with one
+#      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
 #      ./run package again, with identical results; clusters with nodes of both builds
@@ -90,12 +91,11 @@ client_example() {
     "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d "docs/clients.md#$language"
 }
 
-# The Bazel tests have run the first 400 seeds of clusters, 1,000 of function servers and 300 of fail-overs.
+# The Bazel tests have run the first 900 seeds of nodes, and 1,000 of function servers.
 soak_with_sanitizers() {
-  ./run soak --sanitize --first 401 --seeds 100
+  ./run soak --sanitize --first 901 --seeds 300
   ./run soak --sanitize --replay 7 --brief >/dev/null
   ./run soak --sanitize --functions --first 1001 --seeds 200
-  ./run soak --sanitize --failover --first 301 --seeds 100
 }
 
 playground() {
@@ -146,9 +146,9 @@ if [ -n "$scope" ]; then
   step demo ./run demo
 fi
 if [ "$scope" = --all ]; then
-  step soak ./run soak --first 501 --seeds 1000
-  step "soak of the fail-over" ./run soak --failover --seeds 10000
-  step "soak with a witness" ./run soak --failover --witness --seeds 10000
+  step "soak of clusters" ./run soak --shape cluster --first 901 --seeds 1000
+  step "soak of pairs" ./run soak --shape pair --seeds 10000
+  step "soak with a witness" ./run soak --shape witness --seeds 10000
   step shop python3 -B -m unittest -v tests.deploy.shop_test
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
   step "Go example" client_example Go 'protoc --version && go mod init x && go get google.golang.org/grpc@v1.64.1'

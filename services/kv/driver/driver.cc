@@ -96,7 +96,7 @@ DriverMeter::DriverMeter()
 Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox)
     : options_(std::move(options)),
       node_(node),
-      replica_(node->replica()),
+      replica_(&node->replica()),
       storage_(storage),
       outbox_(outbox),
       data_(replica_, storage, /*needs_confirmation=*/node->failover() != nullptr) {}
@@ -110,7 +110,11 @@ absl::Status Driver::Start() {
   node_->Start({.now_us = MonotonicUs,
                 .has_unconfirmed = [this] { return route_.HasUnconfirmed(); },
                 .on_key_changes = options_.on_key_changes,
-                .group_bytes_max = options_.group_bytes_max});
+                .group_bytes_max = options_.group_bytes_max,
+                .on_progress =
+                    [this] {
+                      if (stand_in_) KeepAlive();  // Not in the first and the last group.
+                    }});
   flushers_.emplace(CommitPipeline::kFlushesMax);
   node_->Begin(UnixUs());
   if (absl::Status status = Commit(*node_->Stage()); !status.ok()) return status;
@@ -215,7 +219,7 @@ void Driver::ConfirmRead(uint64_t route_version, const KeySet& keys,
 
 // The group ends with ReportIfDrained.
 void Driver::ReportDrained(uint64_t route_version) {
-  Post([this, route_version](Replica*) { port_drained_version_ = route_version; });
+  Post([this, route_version](RawNode*) { port_drained_version_ = route_version; });
 }
 
 // If the report is refused, the hand-over goes on after FailoverOptions::drain_ms.
@@ -225,7 +229,7 @@ void Driver::ReportIfDrained() {
   if (route.kind != Route::Kind::kDrain || !is_port_drained || answers_.size() > 0 ||
       std::exchange(drained_version_, route.version) == route.version)
     return;
-  PostToFailover([version = route.version](Failover* failover) { failover->Drained(version); }).IgnoreError();
+  PostToFailover([version = route.version](RawNode* node) { node->Drained(version); }).IgnoreError();
 }
 
 void Driver::Post(Task task) {
@@ -241,7 +245,7 @@ absl::Status Driver::PostCall(Task task) {
   return absl::OkStatus();
 }
 
-absl::Status Driver::PostQuery(std::function<void(const Replica&)> query) {
+absl::Status Driver::PostQuery(Query query) {
   absl::MutexLock lock(&mutex_);
   if (stopping_) return ShuttingDown();
   if (queries_.size() >= options_.queued_tasks_max) return Overloaded();
@@ -250,7 +254,7 @@ absl::Status Driver::PostQuery(std::function<void(const Replica&)> query) {
 }
 
 void Driver::RunQueries() {
-  std::vector<std::function<void(const Replica&)>> queries;
+  std::vector<Query> queries;
   {
     absl::MutexLock lock(&mutex_);
     queries.swap(queries_);
@@ -259,12 +263,12 @@ void Driver::RunQueries() {
   for (const auto& query : queries) query(*replica_);
 }
 
-void Driver::PostBetweenGroups(Task task) {
+void Driver::PostBetweenGroups(Query query) {
   absl::MutexLock lock(&mutex_);
-  if (!stopping_) between_groups_.push_back(std::move(task));
+  if (!stopping_) between_groups_.push_back(std::move(query));
 }
 
-absl::Status Driver::PostToFailover(std::function<void(Failover*)> task) {
+absl::Status Driver::PostToFailover(Task task) {
   absl::MutexLock lock(&mutex_);
   if (stopping_) return ShuttingDown();
   if (failover_tasks_.size() >= options_.queued_tasks_max) return Overloaded();
@@ -273,32 +277,32 @@ absl::Status Driver::PostToFailover(std::function<void(Failover*)> task) {
 }
 
 void Driver::RunFailoverTasks() {
-  std::vector<std::function<void(Failover*)>> tasks;
+  std::vector<Task> tasks;
   {
     absl::MutexLock lock(&mutex_);
     tasks.swap(failover_tasks_);
   }
   if (failed_) return;
-  for (const auto& task : tasks) task(node_->failover());
+  for (const auto& task : tasks) task(node_);
 }
 
 void Driver::NoteNewLink() {
   if (!has_failover()) return;
-  PostToFailover([](Failover* failover) { failover->NoteNewLink(MonotonicMs()); }).IgnoreError();
+  PostToFailover([](RawNode* node) { node->NoteNewLink(); }).IgnoreError();
 }
 
 void Driver::ReportDamage() {
-  Post([this](Replica*) { node_->ReportDamage(); });
+  Post([](RawNode* node) { node->ReportDamage(); });
 }
 
 void Driver::RunBetweenGroups() {
-  std::vector<Task> tasks;
+  std::vector<Query> queries;
   {
     absl::MutexLock lock(&mutex_);
-    tasks.swap(between_groups_);
+    queries.swap(between_groups_);
   }
   if (failed_) return;
-  for (const Task& task : tasks) task(replica_);
+  for (const Query& query : queries) query(*replica_);
 }
 
 // A call that waits for counters. If it is destroyed before End, it fails the call, so that no call hangs.
@@ -347,7 +351,7 @@ void Driver::ReserveCounters() {
   if (waiting.empty() || failed_) return;
   uint64_t greatest = 0;
   for (const auto& reservation : waiting) greatest = std::max(greatest, reservation->counter());
-  replica_->ReserveClock(greatest);
+  node_->ReserveClock(greatest);
   reserving_ = std::move(waiting);
 }
 
@@ -403,7 +407,6 @@ std::vector<Driver::Input> Driver::NextInputs() {
 void Driver::Run() {
   stand_in_.emplace(kKeepAliveMs,
                     [this](uint64_t progress_ms, uint64_t bytes) { KeepAlive(progress_ms, bytes); });
-  replica_->ObserveProgress([this] { KeepAlive(); });
   while (true) {
     std::vector<Input> inputs = NextInputs();
     absl::Span<Input> rest(inputs);
@@ -414,7 +417,7 @@ void Driver::Run() {
     absl::MutexLock lock(&mutex_);
     if (stopping_ && queue_.empty() && queries_.empty()) break;
   }
-  std::vector<Task> dropped;
+  std::vector<Query> dropped;
   std::vector<std::unique_ptr<Reservation>> failed;
   {
     absl::MutexLock lock(&mutex_);
@@ -423,7 +426,6 @@ void Driver::Run() {
   }
   dropped.clear();
   failed.clear();
-  replica_->ObserveProgress(nullptr);
   stand_in_.reset();
   Finish();
 }
@@ -433,7 +435,7 @@ void Driver::Run() {
 void Driver::Finish() {
   if (failed_) return;
   node_->Begin(read_clock_.BeginGroup());
-  node_->Apply([](Replica* replica) { replica->EndReplicaWaits(); });
+  node_->EndReplicaWaits();
   Output* const output = node_->Stage();
   output->urgency = Urgency::kMustBeStable;
   if (absl::Status status = Commit(*output); !status.ok()) return Fail(status);
@@ -454,7 +456,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   bool has_polled = std::exchange(is_quiet_, false);
   if (!failed_) {
     if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) CheckDisk();
-    replica_->key_changes()->set_has_events(reports_key_events_);
+    node_->SetKeyEvents(reports_key_events_);
     data_.BeginGroup();
     node_->Begin(read_clock_.BeginGroup());
     // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
@@ -494,7 +496,7 @@ void Driver::Prefetch(absl::Span<const Input> inputs) {
     if (write->proposal.operations.size() == 1) keys.push_back(write->proposal.operations[0].key);
     if (!write->key.empty()) keys.push_back(write->key);
   }
-  replica_->Prefetch(keys);
+  node_->Prefetch(keys);
 }
 
 void Driver::Poll(uint64_t now_ms) {
@@ -505,7 +507,7 @@ void Driver::Poll(uint64_t now_ms) {
 
 void Driver::Apply(Input&& input) {
   if (auto* task = std::get_if<Task>(&input)) {
-    if (!failed_) node_->Apply(*task);
+    if (!failed_) (*task)(node_);
     return;
   }
   auto& write = std::get<QueuedWrite>(input);
@@ -792,7 +794,7 @@ void Driver::RunReader() {
     const double cpu_seconds = ThreadCpuSeconds();
     read();
     // Starts a group, which sends the data.
-    Post([this](Replica*) {
+    Post([this](RawNode*) {
       absl::MutexLock lock(&reads_mutex_);
       read_is_taken_ = true;
     });

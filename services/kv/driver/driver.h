@@ -55,7 +55,6 @@
 namespace lamppost::kv {
 
 // Only declared, so that a change of replication does not recompile the Redis port.
-class Failover;
 class Outbox;
 class RawNode;
 class Replica;
@@ -137,7 +136,8 @@ struct DriverMeter {
 
 class Driver {
  public:
-  using Task = std::function<void(Replica*)>;
+  using Task = std::function<void(RawNode*)>;
+  using Query = std::function<void(const Replica&)>;
   // The arguments of Propose.
   struct QueuedWrite {
     Proposal proposal;
@@ -192,13 +192,13 @@ class Driver {
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
   // As PostCall, for a task that only looks at the replica. It does not wait for the end of a long command.
-  absl::Status PostQuery(std::function<void(const Replica&)> query);
+  absl::Status PostQuery(Query query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
-  // replica's state exactly. The task must not change the replica. Drops it after Stop.
-  void PostBetweenGroups(Task task);
+  // replica's state exactly. Drops it after Stop.
+  void PostBetweenGroups(Query query);
   // Runs the task within the next group, ahead of the queued inputs, so that a load does not delay
   // heartbeats. Errors as for PostCall. REQUIRES: there is a Failover.
-  absl::Status PostToFailover(std::function<void(Failover*)> task);
+  absl::Status PostToFailover(Task task);
   // Reserves counters up to `counter` and many more. Calls `next` exactly once: with OK on the driver's
   // thread when the reservation is durable; otherwise with UNAVAILABLE (SHUTTING_DOWN) or RESOURCE_EXHAUSTED
   // (OVERLOADED) on any thread.
@@ -319,7 +319,7 @@ class Driver {
 
   const DriverOptions options_;
   RawNode* const node_;
-  Replica* const replica_;
+  const Replica* const replica_;
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedData data_;
@@ -333,9 +333,9 @@ class Driver {
 
   mutable absl::Mutex mutex_;
   std::vector<Input> queue_ ABSL_GUARDED_BY(mutex_);
-  std::vector<Task> between_groups_ ABSL_GUARDED_BY(mutex_);
-  std::vector<std::function<void(Failover*)>> failover_tasks_ ABSL_GUARDED_BY(mutex_);
-  std::vector<std::function<void(const Replica&)>> queries_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Query> between_groups_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Task> failover_tasks_ ABSL_GUARDED_BY(mutex_);
+  std::vector<Query> queries_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::unique_ptr<Reservation>> reservations_ ABSL_GUARDED_BY(mutex_);
   size_t queued_writes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;

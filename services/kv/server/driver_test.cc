@@ -157,7 +157,6 @@ class DriverTest : public ::testing::Test {
     replica_options.cluster = "test";
     replica_options.boot_id = 1;
     node_ = RawNode::Open(replica_options, &storage_).value();
-    replica_ = node_->replica();
     options.on_fatal_error = [this](const absl::Status&) { fatal_.Notify(); };
     driver_ = std::make_unique<Driver>(options, node_.get(), &storage_, &outbox_);
     ASSERT_TRUE(driver_->Start().ok());
@@ -192,17 +191,17 @@ class DriverTest : public ::testing::Test {
     answer.boot_id = 2;
     answer.birth = kB.incarnation;
     answer.version_vector = {{kB, 1}};
-    driver_->Post([answer](Replica* replica) {
-      replica->LinkUp(0);
-      replica->ReceiveAnswer(0, answer);
+    driver_->Post([answer](RawNode* node) {
+      node->LinkUp(0);
+      node->ReceiveAnswer(0, answer);
     });
     storage_.snapshot_reads()->AwaitBlockedCall();
   }
   bool IsPeerLive() {
     bool is_live = false;
     absl::Notification checked;
-    driver_->Post([&](Replica* replica) {
-      is_live = replica->peers()[0].link().state() == LinkState::kLive;
+    driver_->Post([&](RawNode* node) {
+      is_live = node->replica().peers()[0].link().state() == LinkState::kLive;
       checked.Notify();
     });
     checked.WaitForNotification();
@@ -213,7 +212,6 @@ class DriverTest : public ::testing::Test {
   QuietOutbox outbox_;
   absl::Notification fatal_;
   std::unique_ptr<RawNode> node_;
-  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
 };
 
@@ -307,7 +305,7 @@ TEST_F(DriverTest, RejectsCallsOverTheLimitWithARetryDelay) {
   absl::Status refusal;
   int accepted = 0;
   while (refusal.ok() && accepted <= 10) {
-    refusal = driver_->PostCall([](Replica*) {});
+    refusal = driver_->PostCall([](RawNode*) {});
     if (refusal.ok()) ++accepted;
   }
   EXPECT_GT(accepted, 0);
@@ -324,7 +322,7 @@ TEST_F(DriverTest, WakesUpRarelyWhileTheOutboxIsQuiet) {
   const int before = outbox_.polls;
   const absl::Time start = absl::Now();
   for (int i = 0; i < 5; ++i) {
-    driver_->Post([](Replica*) {});
+    driver_->Post([](RawNode*) {});
     absl::SleepFor(absl::Milliseconds(100));
   }
   const double seconds = absl::ToDoubleSeconds(absl::Now() - start);
@@ -364,10 +362,10 @@ TEST_F(DriverTest, StoreMatchesTheReplicaStateBetweenCommitGroups) {
   absl::Notification last;
   for (size_t i = 0; i < waiters.size(); ++i) {
     driver_->Propose(Put("k"), 1, &waiters[i]);
-    driver_->PostBetweenGroups([&, i](Replica* replica) {
+    driver_->PostBetweenGroups([&, i](const Replica& replica) {
       const auto stored = storage_.Get(Space::kMeta, kStateKey);
       const uint64_t max_write = DecodeState(**stored)->max_write;
-      seen.emplace_back(replica->state().max_write, max_write);
+      seen.emplace_back(replica.state().max_write, max_write);
       if (i + 1 == waiters.size()) last.Notify();
     });
   }
@@ -432,7 +430,7 @@ TEST_F(DriverTest, DestroysATaskPostedAfterStop) {
   Start();
   driver_->Stop();
   auto turn = std::make_shared<int>(0);
-  driver_->PostBetweenGroups([turn](Replica*) {});
+  driver_->PostBetweenGroups([turn](const Replica&) {});
   EXPECT_EQ(turn.use_count(), 1);
 }
 
@@ -487,8 +485,8 @@ TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
   bool is_durable = false;
   for (const absl::Time deadline = absl::Now() + absl::Seconds(20); !is_durable && absl::Now() < deadline;) {
     absl::Notification checked;
-    driver_->Post([&](Replica* replica) {
-      is_durable = replica->durable_version_vector().Covers(version);
+    driver_->Post([&](RawNode* node) {
+      is_durable = node->replica().durable_version_vector().Covers(version);
       checked.Notify();
     });
     checked.WaitForNotification();
@@ -527,7 +525,7 @@ TEST_F(DriverTest, StopCommitsQueuedWritesAndRejectsLaterWrites) {
 TEST_F(DriverTest, StopReleasesUnusedReservedCounters) {
   Start();
   driver_->Stop();
-  const uint64_t last = replica_->clock()->now();
+  const uint64_t last = node_->clock()->now();
   ReplicaOptions options;
   options.node_id = "A";
   options.cluster = "test";
@@ -561,7 +559,7 @@ TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
   node_ = RawNode::Open(options, &storage_).value();
   driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
   ASSERT_TRUE(driver_->Start().ok());
-  StampingWaiter waiter(node_->replica()->clock());
+  StampingWaiter waiter(node_->clock());
   driver_->Propose(Put("k"), 1, &waiter);
   driver_->Stop();
   EXPECT_EQ(ErrorReason(waiter.Await().status()), "SHUTTING_DOWN");
@@ -574,17 +572,17 @@ TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
 TEST_F(DriverTest, MakesACounterReservationDurableBeforeUsingIt) {
   Start();
   const uint64_t far = uint64_t{1} << 40;
-  ASSERT_EQ(replica_->clock()->Observe(far), LamportClock::Observed::kNeedsReservation);
+  ASSERT_EQ(node_->clock()->Observe(far), LamportClock::Observed::kNeedsReservation);
   absl::Notification reserved;
   driver_->ReserveThen(far, [&](const absl::Status& status) {
     EXPECT_TRUE(status.ok()) << status;
     reserved.Notify();
   });
   ASSERT_TRUE(reserved.WaitForNotificationWithTimeout(absl::Seconds(20)));
-  EXPECT_EQ(replica_->clock()->Observe(far), LamportClock::Observed::kOk);
+  EXPECT_EQ(node_->clock()->Observe(far), LamportClock::Observed::kOk);
   const absl::StatusOr<std::optional<std::string>> bytes = storage_.Get(Space::kMeta, kStateKey);
   ASSERT_TRUE(bytes.ok() && *bytes);
-  EXPECT_GE(DecodeState(**bytes)->clock_limit, replica_->clock()->limit());
+  EXPECT_GE(DecodeState(**bytes)->clock_limit, node_->clock()->limit());
 }
 
 // A call that waits for counters must get an answer even if the driver has failed or stopped.

@@ -371,7 +371,7 @@ absl::Status Node::OpenReplica() {
                     settings_.witness ? NodeUrl(settings_, *settings_.witness) : "");
   if (!raw_node.ok()) return raw_node.status();
   raw_node_ = *std::move(raw_node);
-  replica_ = raw_node_->replica();
+  replica_ = &raw_node_->replica();
   failover_ = raw_node_->failover();
   return CheckPeersOfStore(settings_, *replica_);
 }
@@ -418,7 +418,7 @@ absl::Status Node::Open() {
   }
   driver_ = std::make_unique<Driver>(driver_options, raw_node_.get(), storage_.get(), outbox);
   activity_.emplace(driver_->requests(), [](LogLevel level, const std::string& text) { Log(level, text); });
-  node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
+  node_context_ = std::make_unique<NodeContext>(settings_.node_id, raw_node_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
   node_context_->set_may_be_witness(MayBeWitness(settings_));
@@ -438,7 +438,7 @@ absl::Status Node::Serve() {
       limits, bulk_limits, node_context_.get(), driver_->data().store(),
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->WakeWatches(); });
-  heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), replica_, faults_.get());
+  heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), faults_.get());
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
@@ -473,7 +473,7 @@ absl::Status Node::Serve() {
   options.allowed_origins = settings_.allowed_origins;
   options.page.about = [this] {
     return absl::StrCat("lamppost-kv: node ", settings_.node_id,
-                        " of a replicated key-value store, Lamport clock ", replica_->clock()->now());
+                        " of a replicated key-value store, Lamport clock ", raw_node_->clock()->now());
   };
   options.page.examples = {{"lamppost.kv.v1.KvService/Put", R"({"key":"x","value":{"text":"10"}})"},
                            {"lamppost.kv.v1.KvService/Get", R"({"key":"x"})"}};
@@ -491,7 +491,7 @@ absl::Status Node::Serve() {
   }
   options.on_drain = [this] {
     node_context_->sessions()->Drain();
-    driver_->Post([](Replica* replica) { replica->EndReplicaWaits(); });
+    driver_->Post([](RawNode* node) { node->EndReplicaWaits(); });
     kv_service_->Drain();
     if (Proxy* const proxy = node_context_->proxy()) proxy->Drain();
     replication_service_->Drain();
@@ -514,7 +514,7 @@ absl::Status Node::Serve() {
     if (absl::Status status = redis_server_->Start(*settings_.redis, settings_.redis_socket); !status.ok())
       return status;
   }
-  driver_->Post([this](Replica*) { has_open_ports_ = true; });
+  driver_->Post([this](RawNode*) { has_open_ports_ = true; });
   is_running_ = true;
   return absl::OkStatus();
 }
@@ -527,7 +527,7 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   if (tls_ != nullptr) options.gate = tls_->gate();
   options.authorities_file = settings_.tls.authorities;
   options.on_answer = [this](const WitnessAnswer& answer) {
-    driver_->PostToFailover([answer](Failover* failover) { failover->Receive(answer); }).IgnoreError();
+    driver_->PostToFailover([answer](RawNode* node) { node->ReceiveWitnessAnswer(answer); }).IgnoreError();
   };
   witness_link_ = std::make_unique<WitnessLink>(std::move(options));
 }
@@ -613,7 +613,7 @@ void Node::Drain() {
 
 void Node::StopFailover() {
   constexpr uint64_t kLastHeartbeatMs = 500;
-  if (!is_running_ || !driver_->PostToFailover([](Failover* failover) { failover->Stop(); }).ok()) return;
+  if (!is_running_ || !driver_->PostToFailover([](RawNode* node) { node->Leave(); }).ok()) return;
   Await(settings_.failover->stop_ms(), [this] {
     const auto may_catch_up = [this](const Peer& peer) {
       return replica_->members().IsAnswering(peer) && !peer.needs_unreadable_data();
@@ -644,7 +644,7 @@ void Node::DeliverOwnWrites() {
 void Node::Await(uint64_t timeout_ms, std::function<bool()> holds) {
   const uint64_t end_ms = MonotonicMs() + std::min<uint64_t>(timeout_ms, settings_.drain_ms);
   const auto has_held = std::make_shared<absl::Notification>();
-  const auto check = [has_held, holds = std::move(holds)](Replica*) {
+  const auto check = [has_held, holds = std::move(holds)](RawNode*) {
     if (!has_held->HasBeenNotified() && holds()) has_held->Notify();
   };
   while (is_running_ && MonotonicMs() < end_ms) {
@@ -681,7 +681,7 @@ void Node::Poll(uint64_t now_ms) {
   PollDamage(now_ms);
   lag_watch_.Update(*replica_, now_ms);
   ObserveActivity(now_ms);
-  const uint64_t counter = replica_->clock()->now();
+  const uint64_t counter = raw_node_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
@@ -724,7 +724,7 @@ void Node::PollDamage(uint64_t now_ms) {
   }
   const auto any_peer = [this](auto holds) { return std::ranges::any_of(replica_->peers(), holds); };
   if (!is_handing_over_) return;
-  replica_->RefuseWrites(ShuttingDown());
+  raw_node_->RefuseWritesForGood(ShuttingDown());
   if (!hand_over_ms_) hand_over_ms_ = now_ms;
   const auto has_all = [this](const Peer& peer) {
     return replica_->version_vector().IsCoveredBy(peer.report().version_vector);
@@ -783,7 +783,7 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
 bool Node::IsQuiet(uint64_t ms) const {
   const bool is_settled = driver_->state() == NodeState::kServing && replica_->Converged() &&
                           replica_->Stable() >= replica_->data_state().max_write;
-  const bool has_events = had_events_ || replica_->clock()->now() != polled_counter_;
+  const bool has_events = had_events_ || raw_node_->clock()->now() != polled_counter_;
   if (!is_settled || has_events || !replica_->held_replies().empty() || traces_->HasCallers()) return false;
   // A copy of a member repeats its greeting. To tell it from the member, this node needs recent answers of
   // the member, and so frequent heartbeats.
@@ -811,7 +811,7 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
   if (faults_) response->set_link_faults(faults_->count());
   response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
   if (settings_.clock == ClockKind::kHybrid) {
-    const uint64_t counter = replica_->clock()->now();
+    const uint64_t counter = raw_node_->clock()->now();
     response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
   }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);

@@ -159,8 +159,8 @@ class Node : private Outbox {
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<RawNode> raw_node_;
-  Replica* replica_ = nullptr;            // These two are parts of raw_node_.
-  Failover* failover_ = nullptr;          // Null unless Settings::failover is set.
+  const Replica* replica_ = nullptr;      // These two are views of raw_node_.
+  const Failover* failover_ = nullptr;    // Null unless Settings::failover is set.
   std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;

@@ -107,11 +107,11 @@ absl::Status Scrubber::RunPass() {
 
 absl::Status Scrubber::CheckContent() {
   auto pending = std::make_shared<PendingSnapshot>();
-  driver_->PostBetweenGroups([this, pending](Replica* replica) {
+  driver_->PostBetweenGroups([this, pending](const Replica& replica) {
     absl::MutexLock lock(&pending->mutex);
     if (pending->given_up) return;
     pending->snapshot = storage_->Snapshot();
-    pending->hash = replica->data_state().StoredHash();
+    pending->hash = replica.data_state().StoredHash();
   });
   std::optional<FullSync> all;
   ContentHash expected;

@@ -76,7 +76,8 @@ void ClockCondition::OnReleased(NodeIndex node) {
   floors.unreleased.pop_front();
 }
 
-void ClockCondition::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+void ClockCondition::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (request.is_redis) return;
   Floors& floors = floors_[node];
   CheckCounter(node, reply.clock, MayRepeat(facts().node(node)) ? floors.lasting : floors.Greatest() + 1,
                "an answer to a client");
@@ -133,8 +134,8 @@ void UniqueTimestamps::OnSent(const Packet& packet) {
     Issued(packet.from, packet.clock().origin.incarnation, packet.clock().counter);
 }
 
-void UniqueTimestamps::OnReply(NodeIndex node, const Request&, const Reply& reply) {
-  Issued(node, facts().node(node).replica().me().incarnation, reply.clock);
+void UniqueTimestamps::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (!request.is_redis) Issued(node, facts().node(node).replica().me().incarnation, reply.clock);
 }
 
 // ---- I16
@@ -176,8 +177,8 @@ void OnlyEventsMoveTheClock::OnAttempted(NodeIndex node, const kv::Output& outpu
   if (now > start + events) receipts_[node] -= std::min(receipts_[node], now - start - events);
 }
 
-void OnlyEventsMoveTheClock::OnReply(NodeIndex node, const Request&, const Reply& reply) {
-  if (reply.clock <= expected_[node] && MayRepeat(facts().node(node))) return;
+void OnlyEventsMoveTheClock::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (request.is_redis || (reply.clock <= expected_[node] && MayRepeat(facts().node(node)))) return;
   CheckClock(node, expected_[node] + 1, expected_[node] + 1, reply.clock, "an answer");
 }
 
@@ -217,8 +218,9 @@ void LaterBasesWin::OnAllowed(NodeIndex node, ClientIndex client, uint64_t count
   if (client == kUnknownClient) NoteClock(std::max(counter, facts().node(node).WallUs()));
 }
 
-// Compares the bases of all keys, because any two of them could have had the same key.
-void LaterBasesWin::CheckBase(const Timestamp& base) {
+// Compares the bases of all keys, because any two of them could have had the same key. A write takes
+// place between the beginning and the end of its group.
+void LaterBasesWin::CheckBase(const Timestamp& base, uint64_t began_us) {
   Compared();
   const auto now_us = static_cast<int64_t>(facts().now_us());
   const auto winner = records_.upper_bound(base);
@@ -226,7 +228,7 @@ void LaterBasesWin::CheckBase(const Timestamp& base) {
     records_.emplace(base, now_us);
     return;
   }
-  const int64_t age_us = now_us - winner->second;
+  const int64_t age_us = static_cast<int64_t>(began_us) - winner->second;
   if (age_us <= fastest_us_ - slowest_us_ + kEventsUs) return;
   Violated(absl::StrCat(ToString(winner->first), " beats ", ToString(base), ", although it is ", age_us,
                         " us older and the clock error is ", fastest_us_ - slowest_us_, " us"));
@@ -240,7 +242,8 @@ void LaterBasesWin::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
     const auto is_base = [](const Write::Change& change) {
       return change.edit != nullptr && change.edit->IsBase();
     };
-    if (std::any_of(changes.begin(), changes.end(), is_base)) CheckBase(version);
+    if (std::any_of(changes.begin(), changes.end(), is_base))
+      CheckBase(version, facts().node(node).group_began_us());
   }
 }
 

@@ -126,7 +126,7 @@ class LaterBasesWin : public Check {
 
  private:
   void NoteClock(uint64_t unix_us);
-  void CheckBase(const Timestamp& base);
+  void CheckBase(const Timestamp& base, uint64_t began_us);
 
   // Relative to the true time.
   int64_t slowest_us_ = INT64_MAX;

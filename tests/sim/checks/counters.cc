@@ -21,7 +21,7 @@ void IncrementsAddUp::OnEnd() {
       is_only_incremented &= edit->verb == model::Verb::kIncrement && edit->expires_unix_ms == 0;
     }
     if (increments.empty()) continue;
-    CheckRetries(increments);
+    if (!facts().plan().IsPair()) CheckRetries(increments);  // "once" judges those of a pair.
     if (is_only_incremented && !facts().IsRotten(key)) CheckSum(key, increments);
   }
 }

@@ -169,6 +169,14 @@ void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
     Violated(absl::StrCat("the ledger has ", ToString(conflict->loser.timestamp), " of ", conflict->key,
                           ", which lost to ", ToString(conflict->winner.timestamp), ", although ", why));
   };
+  if (conflict->is_undone) {
+    const auto is_undone = [&](const Write* write) {
+      return write->undone && write->timestamp >= conflict->loser.timestamp;
+    };
+    if (absl::c_none_of(facts().changes().at(StoredKeyOf(*conflict)), is_undone))
+      violated("no undo has removed it");
+    return;
+  }
   // Equal sums can consist of different increments, and an increment can replace an ended element.
   const bool may_be_equal = !conflict->loser.amendments.empty() || conflict->ended_by;
   if (const char* const why = WhyHarmless(loser, may_be_equal && loser.value ? model::Reading() : winner,

@@ -19,7 +19,8 @@ void NothingVanishes::OnMerge(NodeIndex node, const std::string& key, const std:
                               const kv::Version& version) {
   const kv::Replica& replica = facts().node(node).replica();
   recorder_.OnMerge(node, key, held, version, replica.version_vector());
-  if (version.replaces_expired && version.arrival.way == kv::Arrival::Way::kWritten && replica.ExpiresEarly())
+  if (version.replaces_expired && version.arrival.way == kv::Arrival::Way::kWritten &&
+      facts().ExpiresEarly(node))
     oracle_.NoteEarlyExpiry(key, kv::RaisedBy(version, {}), version.arrival.unix_ms);
 }
 
@@ -31,22 +32,45 @@ void NothingVanishes::OnAttempted(NodeIndex node, const kv::Output& output, uint
       request.operations = recorder_.OperationsOfResolution(node, timestamp);
     ids_[&write] = recorder_.AddRequest(node, request);
   }
+  for (const Write* write : facts().UndoneBy(node)) {
+    for (const Write::Change& change : write->changes)
+      oracle_.NoteUndo(std::string(kv::OwnerOf(change.key)), NodeId(node), write->timestamp.counter);
+  }
   const Node& host = facts().node(node);
   recorder_.OnGroup(node, output.batch, host.group_unix_ms(), host.replica().version_vector());
 }
 
-// The reply may leave now, even if it never reaches the client.
+void NothingVanishes::Acknowledge(const Write* write) {
+  if (write == nullptr || write->internal) return;
+  for (const oracle::WriteId id : ids_.at(write)) oracle_.Acknowledge(id);
+}
+
+// In a cluster, the reply may leave now, even if it never reaches the client.
 void NothingVanishes::OnReleased(NodeIndex) {
-  for (const Write* write : facts().released_writes()) {
-    if (write->internal) continue;
-    for (const oracle::WriteId id : ids_.at(write)) oracle_.Acknowledge(id);
-  }
+  if (facts().plan().IsPair()) return;
+  for (const Write* write : facts().released_writes()) Acknowledge(write);
+}
+
+void NothingVanishes::OnReply(NodeIndex, const Request&, const Reply& reply) {
+  Acknowledge(facts().Find(reply.written.version));
+}
+
+// A pair that acts as one store has no exemption at all.
+std::set<std::string> NothingVanishes::Exemptions() const {
+  if (facts().KeepsPromises()) return {};
+  std::set<std::string> exemptions = oracle::Oracle::Exemptions();
+  const std::vector<const char*> of_other_shape = facts().plan().IsPair()
+                                                      ? std::vector{"silent-damage", "removed-in-transit"}
+                                                      : std::vector{"deleted-renewal", "group-element"};
+  for (const char* const name : of_other_shape) exemptions.erase(name);
+  exemptions.erase(facts().plan().without);
+  return exemptions;
 }
 
 void NothingVanishes::OnEnd() {
   for (const auto& [key, version] : facts().rotten_versions())
     oracle_.NoteDamage(key, kv::RaisedBy(version, {}));
-  const oracle::Verdict verdict = recorder_.Judge(facts().node(0).disk().undamaged(), facts().plan().without);
+  const oracle::Verdict verdict = recorder_.Judge(facts().node(0).disk().undamaged(), Exemptions());
   for (const auto& [fate, count] : verdict.fates) Compared(count);
   findings_->Judged(verdict);
   for (const std::string& loss : verdict.losses) Violated(loss);

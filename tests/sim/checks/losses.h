@@ -5,6 +5,7 @@
 #include <cstddef>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -28,10 +29,14 @@ class NothingVanishes : public Check {
                const kv::Version& version) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnReleased(NodeIndex node) override;
+  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnEnd() override;
 
  private:
   void NoteDiskLosses();
+  void Acknowledge(const Write* write);
+  // Returns those that apply to this run.
+  std::set<std::string> Exemptions() const;
 
   Findings* const findings_;
   oracle::Oracle oracle_;

@@ -38,8 +38,9 @@ void UnreadyNodesDoNotRead::OnCommitted(NodeIndex node, const kv::Output&) {
   }
 }
 
-void UnreadyNodesDoNotRead::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
-  if (request.IsWrite() || !is_unready_[node].front()) return;
+void UnreadyNodesDoNotRead::OnRead(NodeIndex node, const Request&, const Reply& reply) {
+  // The clients of a pair read the committed data.
+  if (!(facts().plan().IsPair() ? is_unready_[node].back() : is_unready_[node].front())) return;
   Compared();
   if (reply.status.ok())
     Violated(absl::StrCat("node ", NodeId(node), " answers a read, although it is not ready"));

@@ -24,7 +24,7 @@ class UnreadyNodesDoNotRead : public Check {
   void OnStarted(NodeIndex node) override { is_unready_[node] = {IsUnready(node)}; }
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReleased(NodeIndex node) override { is_unready_[node].pop_front(); }
-  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+  void OnRead(NodeIndex node, const Request& request, const Reply& reply) override;
 
  private:
   bool IsUnready(NodeIndex node) const;

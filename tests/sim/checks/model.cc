@@ -51,9 +51,10 @@ void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, co
     Differs(node, change.key, how);
   if (node != removal.coordinator || facts().AnyDiskLost() || !facts().WasAlwaysMember(node)) return;
   for (const Write* write : facts().changes().at(change.key)) {
-    const bool is_awaited =
-        write->committed && !write->internal && facts().WasAlwaysMember(write->coordinator) &&
-        !removal.given_up.contains(write->coordinator) && !removed.IsExpired(write->highest_unix_ms);
+    const bool is_awaited = write->committed && !write->undone && !write->internal &&
+                            facts().WasAlwaysMember(write->coordinator) &&
+                            !removal.given_up.contains(write->coordinator) &&
+                            !removed.IsExpired(write->highest_unix_ms);
     if (is_awaited && !removal.version_vector.Covers(write->timestamp))
       Differs(node, change.key, absl::StrCat(how, ", which did not wait for ", ToString(write->timestamp)));
   }
@@ -94,6 +95,7 @@ void ValuesFollowTheModel::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Removed& removed : facts().removed()) {
     if (kv::IsElementKey(removed.key)) unread_[node].emplace(kv::OwnerOf(removed.key));
   }
+  if (facts().node(node).replica().IsUndoing()) return;
   std::erase_if(unread_[node], [&](const std::string& key) {
     if (!HasAllDependencies(node, key)) return false;
     CheckContent(node, key);
@@ -127,8 +129,8 @@ void ValuesFollowTheModel::OnEnd() {
   }
 }
 
-void ExpiredValuesAreAbsent::OnReply(NodeIndex node, const Request&, const Reply& reply) {
-  const uint64_t now_ms = facts().node(node).WallMs();
+void ExpiredValuesAreAbsent::OnRead(NodeIndex node, const Request&, const Reply& reply) {
+  const uint64_t now_ms = reply.unix_ms;
   for (const history::Item& item : reply.items) {
     const Write::Change* const change = facts().FindChange(item.version, item.key);
     if (change == nullptr || change->expires_unix_ms == 0) continue;

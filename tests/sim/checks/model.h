@@ -41,7 +41,7 @@ class ValuesFollowTheModel : public Check {
 class ExpiredValuesAreAbsent : public Check {
  public:
   ExpiredValuesAreAbsent(const Facts* facts, Findings* findings) : Check("expiry", facts, findings) {}
-  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+  void OnRead(NodeIndex node, const Request& request, const Reply& reply) override;
 };
 
 // A conditional write takes effect exactly if its conditions hold at the answering node. An Expire takes

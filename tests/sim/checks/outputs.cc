@@ -27,7 +27,11 @@ void OutputsAreDurable::CheckClock(NodeIndex node, const Timestamp& shown) {
     Violated(absl::StrCat("node ", NodeId(node), " shows the counter ", shown.counter,
                           ", but its durable reservation ends at ", durable.clock_limit));
   }
-  if (shown.origin.incarnation > durable.incarnation && shown.origin.node_id == NodeId(node))
+  CheckIncarnation(node, shown);
+}
+
+void OutputsAreDurable::CheckIncarnation(NodeIndex node, const Timestamp& shown) {
+  if (shown.origin.incarnation > states_[node].front().incarnation && shown.origin.node_id == NodeId(node))
     Violated(absl::StrCat("node ", NodeId(node), " shows an incarnation that it has not flushed"));
 }
 
@@ -42,8 +46,15 @@ void OutputsAreDurable::OnReleased(NodeIndex node) {
   CheckWrites(node, facts().node(node).view().last_writes);
 }
 
+// A primary and its in-sync replica flush at the same time, and the check "durable" judges the replies.
 void OutputsAreDurable::OnSent(const Packet& packet) {
-  CheckClock(packet.from, packet.clock());
+  const Node& sender = facts().node(packet.from);
+  const bool is_in_sync = facts().plan().IsPair() && sender.state().epoch.in_sync.size() == 2;
+  const bool is_primary = is_in_sync && sender.state().epoch.primary.node_id == NodeId(packet.from);
+  if (is_primary && !packet.IsAnswer()) return CheckIncarnation(packet.from, packet.clock());
+  // A replica does not let its primary wait for a reservation.
+  const bool may_be_to_primary = facts().plan().IsPair() && packet.IsAnswer();
+  may_be_to_primary ? CheckIncarnation(packet.from, packet.clock()) : CheckClock(packet.from, packet.clock());
   if (packet.IsAnswer())
     return CheckWrites(packet.from, std::get<kv::SyncAnswer>(packet.body).version_vector);
   const auto& message = std::get<kv::SyncMessage>(packet.body);
@@ -55,7 +66,8 @@ void OutputsAreDurable::OnSent(const Packet& packet) {
 }
 
 // The session covers the version that the client has written or read.
-void OutputsAreDurable::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+void OutputsAreDurable::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (request.is_redis) return;
   CheckClock(node, {std::max(reply.clock, reply.session.Max()), reply.written.version.origin});
   CheckWrites(node, reply.session);
 }

@@ -34,6 +34,7 @@ class OutputsAreDurable : public Check {
   };
 
   void CheckClock(NodeIndex node, const Timestamp& shown);
+  void CheckIncarnation(NodeIndex node, const Timestamp& shown);
   void CheckWrites(NodeIndex node, const kv::VersionVector& shown);
 
   // By node: the state after its latest flushed batch, and after each later one.

@@ -42,6 +42,9 @@ void RequestsTakeEffectOnce::OnReleased(NodeIndex node) {
     if (id.empty()) continue;
     Compared();
     const kv::WriteResult& result = answered.result;
+    if (facts().IsUndone(result.version)) continue;
+    if (const auto it = first_.find({node, id}); it != first_.end() && facts().IsUndone(it->second))
+      first_.erase(it);
     const auto [it, is_first] = first_.insert({{node, id}, result.version});
     if (is_first) {
       if (!result.replayed || facts().Find(result.version) != nullptr) continue;
@@ -66,9 +69,11 @@ void ReusedIdsAreRejected::OnReleased(NodeIndex node) {
   for (const Facts::Answered& answered : facts().answered()) {
     const std::string& id = answered.proposal.request_id;
     if (id.empty()) continue;
-    const auto [it, is_first] = used_.insert({{node, id}, answered.proposal.operations});
+    if (facts().IsUndone(answered.result.version)) continue;
+    const auto [it, is_first] = used_.insert({{node, id}, answered});
+    if (facts().IsUndone(it->second.result.version)) it->second = answered;
     Compared();
-    if (is_first || Same(it->second, answered.proposal.operations)) continue;
+    if (Same(it->second.proposal.operations, answered.proposal.operations)) continue;
     Violated(absl::StrCat("node ", NodeId(node), " accepts request id ", id, " again for a different write"));
   }
 }

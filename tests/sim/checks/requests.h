@@ -37,7 +37,7 @@ class ReusedIdsAreRejected : public Check {
  private:
   void Forget(NodeIndex node);
 
-  std::map<std::pair<NodeIndex, std::string>, std::vector<kv::Operation>> used_;  // The write of each id.
+  std::map<std::pair<NodeIndex, std::string>, Facts::Answered> used_;  // The write of each id.
 };
 
 }  // namespace lamppost::sim

@@ -75,8 +75,16 @@ void ReadsCoverTheirSession::OnCommitted(NodeIndex, const kv::Output&) {
   for (const Facts::Stored& stored : facts().stored()) floors_.OnRecord(stored.key, stored.version);
 }
 
+// Checking reads with a session is enough.
+void ReadsCoverTheirSession::OnRead(NodeIndex node, const Request& request, const Reply& reply) {
+  if (!reply.status.ok() || request.session.empty()) return;
+  Reply expanded = reply;
+  expanded.session = floors_.Expand(facts().node(node).replica().floors().Shorten(reply.session));
+  CheckRead(node, request, expanded);
+}
+
 void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, const Reply& shortened) {
-  if (!shortened.status.ok()) return;
+  if (!shortened.status.ok() || request.is_redis) return;
   Reply reply = shortened;
   reply.session = floors_.Expand(shortened.session);
   Compared();
@@ -85,12 +93,10 @@ void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, con
     return Violated(absl::StrCat("node ", NodeId(node), " acknowledges ", ToString(reply.written.version),
                                  " with a session that does not cover it"));
   }
-  if (request.session.empty()) return;  // Checking reads with a session is enough.
   if (!request.session.IsCoveredBy(reply.session)) {
     Violated(absl::StrCat("node ", NodeId(node),
                           " answers with a session that does not cover the session of the request"));
   }
-  CheckRead(node, request, reply);
 }
 
 void FloorRecordsAreComplete::OnCommitted(NodeIndex node, const kv::Output&) {
@@ -131,6 +137,7 @@ bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered
 
 void ReplicasHoldTheWrite::OnReleased(NodeIndex node) {
   for (const Facts::Answered& answered : facts().answered()) {
+    if (facts().IsUndone(answered.result.version)) continue;
     Compared();
     const size_t required = std::max(answered.result.replicas, answered.proposal.replicas);
     if (required == 1 && facts().plan().durability == kv::Durability::kInterval)

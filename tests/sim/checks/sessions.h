@@ -16,6 +16,7 @@ namespace lamppost::sim {
 class ReadsCoverTheirSession : public Check {
  public:
   ReadsCoverTheirSession(const Facts* facts, Findings* findings) : Check("I8", facts, findings) {}
+  void OnRead(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnStarted(NodeIndex node) override;
   void OnCommitted(NodeIndex node, const kv::Output& output) override;

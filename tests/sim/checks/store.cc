@@ -90,7 +90,8 @@ void BatchesAreWhole::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const std::string& key : std::exchange(unchecked_[node], {})) {
     const auto held = facts().HeldBy(node).find(key);
     const Write* const write = held == facts().HeldBy(node).end() ? nullptr : facts().Find(held->second);
-    if (write != nullptr && write->changes.size() > 1 && !write->internal) CheckBatch(node, *write);
+    if (write != nullptr && write->changes.size() > 1 && !write->internal && !write->undone)
+      CheckBatch(node, *write);
   }
 }
 
@@ -126,7 +127,8 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Stored& stored : facts().stored()) {
     Compared();
     const Timestamp& version = stored.version.timestamp;
-    if (stored.previous && version < *stored.previous && !facts().IsCollected(stored.key, *stored.previous)) {
+    if (stored.previous && version < *stored.previous && !facts().IsUndone(*stored.previous) &&
+        !facts().IsCollected(stored.key, *stored.previous)) {
       Violated(absl::StrCat("node ", NodeId(node), " replaces ", ToString(*stored.previous), " of ",
                             stored.key, " with the lower version ", ToString(version)));
     }
@@ -143,7 +145,7 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Removed& removed : facts().removed()) {
     Compared();
     // If a disk has lost a version without a trace, its node's full Sync reports the version as deleted.
-    if (removed.was_collected || facts().IsRotten(removed.key)) continue;
+    if (removed.was_collected || facts().IsRotten(removed.key) || facts().IsUndone(removed.version)) continue;
     if (!removed.is_tombstone) {
       Violated(absl::StrCat("node ", NodeId(node), " removes ", ToString(removed.version), " of ",
                             removed.key, ", although no node has collected a deletion of it"));
@@ -156,6 +158,7 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
 // Whether the node has to wait for the other one before it collects tombstones. A member that was added later
 // in the same group has not answered yet, and does not count.
 bool DeletedKeysStayDeleted::WaitsFor(NodeIndex node, NodeIndex other) const {
+  if (facts().WasAlwaysMember(node) && facts().WasAlwaysMember(other)) return true;
   const std::vector<kv::Peer>& peers = facts().node(node).replica().peers();
   return std::any_of(peers.begin(), peers.end(), [&](const kv::Peer& peer) {
     return !peer.is_retired() && peer.has_answered() && peer.node_id() == NodeId(other);
@@ -215,7 +218,7 @@ void StoredValuesWereWritten::OnCommitted(NodeIndex node, const kv::Output&) {
   }
 }
 
-void ReadValuesWereWritten::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+void ReadValuesWereWritten::OnRead(NodeIndex node, const Request&, const Reply& reply) {
   for (const history::Item& item : reply.items) {
     Compared();
     const Write* write = facts().Find(item.version);

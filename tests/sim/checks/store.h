@@ -87,7 +87,7 @@ class StoredValuesWereWritten : public Check {
 class ReadValuesWereWritten : public Check {
  public:
   ReadValuesWereWritten(const Facts* facts, Findings* findings) : Check("I6", facts, findings) {}
-  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+  void OnRead(NodeIndex node, const Request& request, const Reply& reply) override;
 };
 
 // I13: no message or reply depends on a batch that the disk has rejected.

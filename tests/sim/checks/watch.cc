@@ -46,7 +46,7 @@ void WatchIsComplete::OnDiskExchanged(NodeIndex) {
 }
 
 bool WatchIsComplete::MayMoveTo(NodeIndex node) const {
-  return session_.IsCoveredBy(facts().node(node).view().version_vector);
+  return facts().node(node).MayBeWatched() && session_.IsCoveredBy(facts().node(node).view().version_vector);
 }
 
 void WatchIsComplete::MoveTo(NodeIndex node) {
@@ -60,6 +60,7 @@ void WatchIsComplete::MoveTo(NodeIndex node) {
 void WatchIsComplete::OnReleased(NodeIndex node) {
   constexpr uint64_t kCommitsToStay = 5;
   ++commits_;
+  if (at_ == node && !facts().node(node).MayBeWatched()) OnStopped(node, Loss::kNothing, 0);
   const bool leaves = !at_ || (at_ != node && commits_ % kCommitsToStay == 0);
   if (leaves && MayMoveTo(node)) MoveTo(node);
   if (at_ == node && !Follow(node)) Restart();
@@ -110,6 +111,7 @@ void WatchIsComplete::CheckEvent(const kv::KeyedVersion& version) {
              it != view_.end() && timestamp < it->second && !MayFall(version.key, it->second, timestamp)) {
     Violated(absl::StrCat(event, " after the higher version ", ToString(it->second)));
   }
+  if (facts().IsUndone(timestamp)) Violated(absl::StrCat(event, ", which is undone"));
   if (!feed_->reached().Covers(timestamp))
     Violated(absl::StrCat(event, ", but its session does not cover this version"));
   view_[version.key] = timestamp;

@@ -1,5 +1,5 @@
-// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real, and has no witness; the
-// test speaks for B.
+// Orders of heartbeats that tests/sim reaches too rarely. Node A is real, and has no witness; the test
+// speaks for B.
 #include "services/kv/core/failover/failover.h"
 
 #include <memory>

@@ -40,7 +40,7 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, S
   std::unique_ptr<RawNode> node(new RawNode(*std::move(replica), storage));
   if (!failover) return node;
   absl::StatusOr<std::unique_ptr<Failover>> opened =
-      Failover::Open(*failover, node->replica(), *storage, std::move(witness_url));
+      Failover::Open(*failover, node->replica_.get(), *storage, std::move(witness_url));
   if (!opened.ok()) return opened.status();
   node->failover_ = *std::move(opened);
   return node;
@@ -48,6 +48,9 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, S
 
 void RawNode::Start(Host host) {
   host_ = std::move(host);
+  replica_->ObserveProgress(host_.on_progress);
+  replica_->ObserveMerges(host_.on_merge);
+  replica_->ObserveUndos(host_.on_undo);
   judge_.emplace(replica_.get(), NowMs());
 }
 
@@ -70,10 +73,17 @@ bool RawNode::Serves() const {
   return state_ == NodeState::kServing || state_ == NodeState::kDiskFull;
 }
 
-void RawNode::Apply(absl::FunctionRef<void(Replica*)> input) {
-  input(replica_.get());
+void RawNode::Receive(LinkId link, const SyncMessage& message) {
+  replica_->Receive(link, message);
   AnnounceKeyChanges();
   RunReadOnly();
+}
+
+absl::Status RawNode::Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries,
+                             bool is_last) {
+  absl::Status status = replica_->Rescue(store, std::move(to), std::move(entries), is_last);
+  AnnounceKeyChanges();
+  return status;
 }
 
 // | the write    | waits while                                                                        |

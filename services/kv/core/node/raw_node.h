@@ -2,13 +2,14 @@
 // of commits, and decides everything: when a write runs, when output may leave, what a short disk refuses,
 // and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
 //
-// Its *host* only moves bytes and time. The server's Driver, both simulators, the golden cluster and the
-// fuzzer are hosts. Each runs groups:
+// Its *host* only moves bytes and time. It changes the node through named inputs, and sees the parts as
+// read-only views. The server's Driver, the simulator, the golden cluster and the fuzzer are hosts. Each runs
+// groups:
 //
 //   node.Begin(unix_us);
-//   node.Propose(…); node.Apply(…); …   // Any number of inputs, until IsGroupFull().
+//   node.Propose(…); node.Receive(…); …   // Any number of inputs, until IsGroupFull().
 //   node.RunWaitingWrites();
-//   node.failover()->Receive(…); …      // Last, so that they are fresh.
+//   node.ReceiveHeartbeat(…); …           // The inputs of the fail-over come last, so that they are fresh.
 //   node.Stage();
 //   node.Commit();
 //   do {
@@ -46,6 +47,9 @@
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
+namespace testing {
+class Cluster;
+}
 
 class RawNode {
  public:
@@ -53,10 +57,15 @@ class RawNode {
     std::function<uint64_t()> now_us;  // A monotonic clock that is above 0.
     // Whether a reply to a client of a pair may wait for a commit; see UnconfirmedKeys. Empty: never.
     std::function<bool()> has_unconfirmed = nullptr;
-    // Gets the new entries of Output::key_changes after each input, so it sees each change before the next
-    // write runs. May call ProposeFirst. May be empty.
+    // Gets the new entries of Output::key_changes after each input that changes keys, so it sees each change
+    // before the next write runs. May call ProposeFirst. May be empty.
     std::function<void(absl::Span<const KeyChange>)> on_key_changes = nullptr;
     uint64_t group_bytes_max = uint64_t{4} << 20;  // A group takes no input once it has written this much.
+    // Runs every few milliseconds while a group works, and may call KeepAlive. May be empty.
+    std::function<void()> on_progress = nullptr;
+    // For the simulator, as Replica::ObserveMerges and Replica::ObserveUndos. May be empty.
+    Table::MergeObserver on_merge = nullptr;
+    Replica::UndoObserver on_undo = nullptr;
   };
 
   struct Write {
@@ -113,8 +122,6 @@ class RawNode {
   void Propose(Write write);
   // Puts an undoable write ahead of all that wait, except that a read-only one needs its share.
   void ProposeFirst(Write write);
-  // Runs any other input.
-  void Apply(absl::FunctionRef<void(Replica*)> input);
   void RunWaitingWrites();
   // Lets the fail-over decide, and returns the output, which belongs to the node.
   Output* Stage();
@@ -137,7 +144,40 @@ class RawNode {
   // Whether the next undoable write would have to wait for a later group.
   bool MustDefer() const;
 
+  // The other inputs of a group. Replica has their contracts.
+  template <typename Message>
+  void Follow(const Message& message) {
+    replica_->Follow(message);
+  }
+  void LinkUp(PeerIndex peer) { replica_->LinkUp(peer); }
+  void LinkDown(PeerIndex peer, std::string why) { replica_->LinkDown(peer, std::move(why)); }
+  void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer) { replica_->ReceiveAnswer(peer, answer); }
+  void ReceiveReceipt(PeerIndex peer, uint64_t frame) { replica_->ReceiveReceipt(peer, frame); }
+  void Receive(LinkId link, const SyncMessage& message);
+  void NoteFrame(uint64_t frame) { replica_->NoteFrame(frame); }
+  void InboundDown(LinkId link) { replica_->InboundDown(link); }
+  absl::Status Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries, bool is_last);
+  void Prefetch(absl::Span<const absl::string_view> keys) { replica_->Prefetch(keys); }
+  void ReserveClock(uint64_t counter) { replica_->ReserveClock(counter); }
+  void EndReplicaWaits() { replica_->EndReplicaWaits(); }
+  void SetTracing(bool is_on) { is_on ? replica_->StartTrace() : replica_->StopTrace(); }
+  // From now on, writes and Syncs fail with this status. REQUIRES: its reason is SHUTTING_DOWN.
+  void RefuseWritesForGood(absl::Status why) { replica_->RefuseWrites(std::move(why)); }
+
+  // The inputs of the fail-over, within a group or from KeepAlive. Failover has their contracts. REQUIRES:
+  // the node belongs to a pair.
+  void ReceiveHeartbeat(Heartbeat heartbeat) { failover_->Receive(std::move(heartbeat)); }
+  void ReceiveWitnessAnswer(WitnessAnswer answer) { failover_->Receive(std::move(answer)); }
+  void NoteNewLink() { failover_->NoteNewLink(NowMs()); }
+  void Drained(uint64_t route_version) { failover_->Drained(route_version); }
+  absl::Status HandOver(const std::string& node_id) { return failover_->HandOver(node_id); }
+  absl::Status Force() { return failover_->Force(); }
+  void Leave() { failover_->Stop(); }
+
   // At any time.
+  // Thread-safe. It must have observed the counter of a request before Propose, and have followed that of a
+  // peer's message before Receive or ReceiveAnswer.
+  LamportClock* clock() const { return replica_->clock(); }
   void EndFlush(uint64_t commit);
   // Call it every few milliseconds while a group takes long. Returns nothing if the node counts as hanging.
   // Otherwise it first runs `feed`, which passes on the waiting inputs of the fail-over, if it can take them.
@@ -151,6 +191,7 @@ class RawNode {
 
   // Between groups.
   void ReportFreeSpace(const FreeSpace& space);
+  void SetKeyEvents(bool is_on) { replica_->key_changes()->set_has_events(is_on); }  // See KeyChanges.
   void ReportDamage() { judge_->ReportDamage(); }
   // Whether the host was woken only by the end of a short flush, which needs no group. Any other reason for a
   // group ends the next wait.
@@ -161,9 +202,9 @@ class RawNode {
   // as tens of writes. unanswered: the writes without a reply.
   bool ShouldGatherWrites(size_t unanswered) const;
 
-  Replica* replica() { return replica_.get(); }
+  // Views for reports.
   const Replica& replica() const { return *replica_; }
-  Failover* failover() const { return failover_.get(); }  // Null if the node has no primary.
+  const Failover* failover() const { return failover_.get(); }  // Null in a cluster.
   const CommitPipeline& pipeline() const { return pipeline_; }
   // As of the latest Stage.
   NodeState state() const { return state_; }
@@ -172,6 +213,8 @@ class RawNode {
   const Backlog& backlog() const { return backlog_; }
 
  private:
+  friend class testing::Cluster;  // The unit tests of Replica run in it.
+
   RawNode(std::unique_ptr<Replica> replica, Storage* storage);
 
   uint64_t NowMs() const { return host_.now_us() / 1000; }

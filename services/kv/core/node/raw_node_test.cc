@@ -84,9 +84,9 @@ TEST_F(RawNodeTest, LongStepIsAliveAsLongAsItMakesProgress) {
 
 TEST_F(RawNodeTest, FullDiskRejectsWritesUntilItHasRoom) {
   node_->ReportFreeSpace({.free_bytes = 100, .spare_bytes = 50, .reserve_bytes = 64});
-  EXPECT_EQ(ErrorReason(node_->replica()->WriteRefusal().value_or(absl::OkStatus())), "DISK_FULL");
+  EXPECT_EQ(ErrorReason(node_->replica().WriteRefusal().value_or(absl::OkStatus())), "DISK_FULL");
   node_->ReportFreeSpace({.free_bytes = 100, .spare_bytes = 64, .reserve_bytes = 64});
-  EXPECT_FALSE(node_->replica()->WriteRefusal());
+  EXPECT_FALSE(node_->replica().WriteRefusal());
 }
 
 }  // namespace

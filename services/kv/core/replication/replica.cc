@@ -713,6 +713,7 @@ void Replica::UndoKey(UndoLog::Step step) {
   const Version* const present =
       ledger_.HasRoomForUndone() && !IsSystemKey(key) ? *data_.table()->Find(key) : nullptr;
   const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
+  if (undo_observer_) undo_observer_(key, step.before);
   merger_.Restore(key, std::exchange(step.before, std::nullopt));
   for (Version& received : step.received) {
     const size_t first_key_change = key_changes()->Seal();

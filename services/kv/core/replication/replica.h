@@ -202,6 +202,9 @@ class Replica {
   KeyChanges* key_changes() { return data_.table()->key_changes(); }
   // Lets the simulator see the versions that a group writes or receives, even if it replaces them again.
   void ObserveMerges(Table::MergeObserver observer) { data_.table()->ObserveMerges(std::move(observer)); }
+  // Lets it see each key whose writes an undo takes back, before the earlier version is merged again.
+  using UndoObserver = std::function<void(const std::string& key, const std::optional<Version>& earlier)>;
+  void ObserveUndos(UndoObserver observer) { undo_observer_ = std::move(observer); }
   // Sets a function that runs every few milliseconds while a group works. It must not use the data.
   void ObserveProgress(std::function<void()> observer) {
     data_.table()->ObserveProgress(std::move(observer));
@@ -341,6 +344,7 @@ class Replica {
   HorizonTracker horizon_;
   SessionFloors floors_;
 
+  UndoObserver undo_observer_;
   bool is_first_group_ = true;
   std::optional<uint64_t> started_ms_;
   std::deque<Proposal> waiting_;  // Until the incarnation is decided.

@@ -72,7 +72,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   auto raw = RawNode::Open(std::move(options), node.disk.get());
   if (!raw.ok()) return raw.status();
   node.raw = *std::move(raw);
-  node.replica = node.raw->replica();
+  node.replica = node.raw->replica_.get();
   Advance(node.replica->StartDelayMs(WallMs(index) * 1000));
   node.raw->Start({.now_us = [this] { return now_ms_ * 1000; }});
   Run(index, [](Replica*) {});  // The first group reserves counters.
@@ -125,7 +125,7 @@ void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
   Node& node = nodes_[index];
   if (node.replica == nullptr) return;
   node.raw->Begin(WallMs(index) * 1000);
-  node.raw->Apply(inputs);
+  inputs(node.replica);
   const Output output = *node.raw->Stage();
   if (crash == CrashPoint::kBeforeCommit) return Crash(index, Notice::kLater);
   LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");

@@ -76,7 +76,7 @@ void BlockedClients::Begin(std::shared_ptr<BlockedCommand> command) {
 void BlockedClients::GiveUp(std::shared_ptr<BlockedCommand> command) {
   if (command->is_given_up_.exchange(true)) return;
   Driver* const driver = executor_->options().driver;
-  driver->Post([this, driver, command = std::move(command)](Replica*) {
+  driver->Post([this, driver, command = std::move(command)](RawNode*) {
     if (command->arrival_ != 0) driver->ProposeFirst(WriteOf(command, /*is_retry=*/false));
   });
 }

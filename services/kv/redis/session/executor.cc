@@ -178,7 +178,7 @@ void Executor::RequestGroup() {
   post_(0, [this] {
     post_(kGroupDelayMs, [this] {
       is_group_requested_ = false;
-      options_.driver->Post([](Replica*) {});
+      options_.driver->Post([](RawNode*) {});
     });
   });
 }

@@ -5,7 +5,7 @@
 namespace lamppost::kv::redis {
 
 absl::Status ReplicaWaits::Begin(std::shared_ptr<ReplicaWait> wait) {
-  return driver_->PostCall([this, wait = std::move(wait)](Replica*) { waits_.push_back(wait); });
+  return driver_->PostCall([this, wait = std::move(wait)](RawNode*) { waits_.push_back(wait); });
 }
 
 void ReplicaWaits::OnGroup(const PeerCounts& peers) {

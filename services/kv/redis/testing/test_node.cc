@@ -12,8 +12,8 @@
 namespace lamppost::kv::redis {
 namespace {
 
-void Follow(Replica* replica, const Timestamp& clock) {
-  LAMPPOST_CHECK(replica->clock()->Follow(clock.counter), "the counters of a test are valid");
+void Follow(RawNode* node, const Timestamp& clock) {
+  LAMPPOST_CHECK(node->clock()->Follow(clock.counter), "the counters of a test are valid");
 }
 
 DriverOptions DriverOptionsOf(const TestNode::Settings& settings, Hub* hub) {
@@ -73,23 +73,23 @@ TestNode::~TestNode() {
 
 // Both nodes know their peer before the first message needs an answer.
 void TestNode::Link(TestNode* a, TestNode* b) {
-  a->driver_.Post([a, b](Replica*) { a->peer_ = &b->driver_; });
-  b->driver_.Post([a, b](Replica*) { b->peer_ = &a->driver_; });
-  for (TestNode* const node : {a, b}) node->driver_.Post([](Replica* replica) { replica->LinkUp(0); });
+  a->driver_.Post([a, b](RawNode*) { a->peer_ = &b->driver_; });
+  b->driver_.Post([a, b](RawNode*) { b->peer_ = &a->driver_; });
+  for (TestNode* const node : {a, b}) node->driver_.Post([](RawNode* raw) { raw->LinkUp(0); });
 }
 
 void TestNode::Send(PeerIndex peer, SyncMessage message) {
-  message.reached_at = node_->replica()->options().peer_addresses[peer];
-  peer_->Post([message = std::move(message)](Replica* replica) {
-    Follow(replica, message.clock);
-    replica->Receive(/*link=*/1, message);
+  message.reached_at = node_->replica().options().peer_addresses[peer];
+  peer_->Post([message = std::move(message)](RawNode* node) {
+    Follow(node, message.clock);
+    node->Receive(/*link=*/1, message);
   });
 }
 
 void TestNode::SendAnswer(const OutgoingAnswer& outgoing) {
-  peer_->Post([answer = outgoing.answer](Replica* replica) {
-    Follow(replica, answer.clock);
-    replica->ReceiveAnswer(/*peer=*/0, answer);
+  peer_->Post([answer = outgoing.answer](RawNode* node) {
+    Follow(node, answer.clock);
+    node->ReceiveAnswer(/*peer=*/0, answer);
   });
 }
 

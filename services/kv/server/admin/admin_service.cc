@@ -11,7 +11,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/failover/failover.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/driver/driver.h"
@@ -40,8 +40,8 @@ void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
                   "cannot hand over: the node belongs to a cluster, and only a pair has a primary"));
   }
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));
-  const absl::Status refusal = driver->PostToFailover([pending](Failover* failover) {
-    const absl::Status result = failover->HandOver(pending->call->request().node_id());
+  const absl::Status refusal = driver->PostToFailover([pending](RawNode* node) {
+    const absl::Status result = node->HandOver(pending->call->request().node_id());
     if (!result.ok()) return HandOverCall::Fail(std::move(pending->call), result);
     HandOverCall::Answer(std::move(pending->call));
   });
@@ -69,8 +69,8 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
     if (!result.ok()) return HandOverCall::Fail(std::move(pending->call), result);
     HandOverCall::Answer(std::move(pending->call));
   };
-  refusal = driver->PostToFailover([driver, end](Failover* failover) {
-    const absl::Status result = failover->Force();
+  refusal = driver->PostToFailover([driver, end](RawNode* node) {
+    const absl::Status result = node->Force();
     result.ok() ? driver->FlushThen(end) : end(result);
   });
   if (!refusal.ok()) end(refusal);
@@ -98,11 +98,11 @@ void MergeRescued(Driver* driver, std::unique_ptr<RescueCall> call) {
     if (!result.ok()) return RescueCall::Fail(std::move(pending->call), result);
     RescueCall::Answer(std::move(pending->call));
   };
-  PostCall(driver, pending, [driver, pending, entries, end](Replica* replica) {
+  PostCall(driver, pending, [driver, pending, entries, end](RawNode* node) {
     const v1::RescueRequest& request = pending->call->request();
     const absl::Status result =
-        replica->Rescue(lamppost::FromProto(request.store()), FromProto(request.version_vector()),
-                        std::move(*entries), request.last());
+        node->Rescue(lamppost::FromProto(request.store()), FromProto(request.version_vector()),
+                     std::move(*entries), request.last());
     result.ok() ? driver->FlushThen(end) : end(result);
   });
 }
@@ -159,8 +159,8 @@ grpc::ServerUnaryReactor* AdminServiceImpl::Explain(Context* context, const Byte
     const absl::Status status = ExplainStored(*store_, call->request(), call->response());
     if (!status.ok()) return Call::Fail(std::move(call), status);
     auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
-    PostCall(node_context_->driver(), pending, [pending](Replica* replica) {
-      ExplainStability(*replica, pending->call->response());
+    PostCall(node_context_->driver(), pending, [pending](RawNode* node) {
+      ExplainStability(node->replica(), pending->call->response());
       Call::Answer(std::move(pending->call));
     });
   };

@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/node_context.h"
 
@@ -89,7 +90,7 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
     return SetCall::Fail(std::move(call), status);
   }
   auto pending = std::make_shared<PendingCall<SetCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending](Replica* replica) {
+  PostCall(node_context_->driver(), pending, [this, pending](RawNode* node) {
     const v1::LinkFault& requested = pending->call->request().fault();
     const uint64_t until_ms = requested.for_ms() == 0 ? 0 : MonotonicMs() + requested.for_ms();
     const std::string ends =
@@ -99,7 +100,7 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
       faults_->Pause(until_ms);
       return SetCall::Answer(std::move(pending->call));
     }
-    if (absl::Status status = CheckLink(*replica, requested.to()); !status.ok()) {
+    if (absl::Status status = CheckLink(node->replica(), requested.to()); !status.ok()) {
       return SetCall::Fail(std::move(pending->call), status);
     }
     LinkFault fault = FaultFromProto(requested);
@@ -117,7 +118,7 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
 void FaultAdmin::Clear(std::unique_ptr<ClearCall> call) {
   if (faults_ == nullptr) return ClearCall::Fail(std::move(call), Disabled());
   auto pending = std::make_shared<PendingCall<ClearCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending](Replica*) {
+  PostCall(node_context_->driver(), pending, [this, pending](RawNode*) {
     const std::string& to = pending->call->request().to();
     const size_t cleared = to.empty() ? faults_->ClearAll() : faults_->Clear(to);
     pending->call->response()->set_cleared(static_cast<uint32_t>(cleared));
@@ -128,7 +129,7 @@ void FaultAdmin::Clear(std::unique_ptr<ClearCall> call) {
 void FaultAdmin::List(std::unique_ptr<ListCall> call) {
   if (faults_ == nullptr) return ListCall::Fail(std::move(call), Disabled());
   auto pending = std::make_shared<PendingCall<ListCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending](Replica*) {
+  PostCall(node_context_->driver(), pending, [this, pending](RawNode*) {
     v1::ListLinkFaultsResponse* const response = pending->call->response();
     const uint64_t now_ms = MonotonicMs();
     if (faults_->IsPaused()) {

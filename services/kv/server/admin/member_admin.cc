@@ -13,6 +13,7 @@
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/record.h"
@@ -216,8 +217,8 @@ void FillMembers(const Replica& replica, uint64_t now_ms, uint64_t now_unix_ms,
 
 void MemberAdmin::List(std::unique_ptr<ListCall> call) {
   auto pending = std::make_shared<PendingCall<ListCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [pending](Replica* replica) {
-    FillMembers(*replica, MonotonicMs(), UnixMs(), pending->call->response());
+  PostCall(node_context_->driver(), pending, [pending](RawNode* node) {
+    FillMembers(node->replica(), MonotonicMs(), UnixMs(), pending->call->response());
     ListCall::Answer(std::move(pending->call));
   });
 }
@@ -257,8 +258,8 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
 void MemberAdmin::ReportUnknown(std::unique_ptr<AddCall> call, const std::string& address,
                                 const absl::Status& why) {
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [pending, address, why](Replica* replica) {
-    const absl::Status room = replica->members().CheckRoomFor(address);
+  PostCall(node_context_->driver(), pending, [pending, address, why](RawNode* node) {
+    const absl::Status room = node->replica().members().CheckRoomFor(address);
     AddCall::Fail(std::move(pending->call), room.ok() ? IdentityUnknown(address, why) : room);
   });
 }
@@ -270,11 +271,11 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& foun
   member->set_address(address);
   member->set_state(v1::MEMBER_STATE_MEMBER);
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending, found, address](Replica* replica) {
-    absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(found.node_id, address);
-    const absl::Status shape = CheckShape(found, replica->options().shape);
+  PostCall(node_context_->driver(), pending, [this, pending, found, address](RawNode* node) {
+    absl::StatusOr<Proposal> proposal = node->replica().members().PlanAddition(found.node_id, address);
+    const absl::Status shape = CheckShape(found, node->replica().options().shape);
     if (proposal.ok() && !shape.ok()) proposal = shape;
-    const absl::Status contents = CheckContents(found, replica->cluster_id());
+    const absl::Status contents = CheckContents(found, node->replica().cluster_id());
     if (proposal.ok() && !contents.ok()) proposal = contents;
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });
@@ -285,10 +286,10 @@ void MemberAdmin::Remove(std::unique_ptr<RemoveCall> call) {
     return RemoveCall::Fail(std::move(call), status);
   }
   auto pending = std::make_shared<PendingCall<RemoveCall>>(std::move(call));
-  PostCall(node_context_->driver(), pending, [this, pending](Replica* replica) {
+  PostCall(node_context_->driver(), pending, [this, pending](RawNode* node) {
     const v1::RemoveMemberRequest& request = pending->call->request();
     const Removal removal = request.force() ? Removal::kForced : Removal::kIfAway;
-    absl::StatusOr<Proposal> proposal = replica->members().PlanRemoval(request.node_id(), removal);
+    absl::StatusOr<Proposal> proposal = node->replica().members().PlanRemoval(request.node_id(), removal);
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });
 }

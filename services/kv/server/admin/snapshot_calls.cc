@@ -88,7 +88,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void PostStep() {
     auto call = std::make_shared<QueuedCall>(this);
     node_context_->driver()->PostBetweenGroups(
-        [call](Replica* replica) { std::exchange(call->stream, nullptr)->Step(*replica); });
+        [call](const Replica& replica) { std::exchange(call->stream, nullptr)->Step(replica); });
   }
 
   void Fail(const absl::Status& status) { lifecycle_.Close(status); }

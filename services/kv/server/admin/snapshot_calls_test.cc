@@ -115,9 +115,8 @@ class SnapshotCallTest : public ::testing::Test {
     replica_options.boot_id = 1;
     replica_options.log_bytes_max = 0;  // KeepsOldValues counts all values in the store.
     node_ = RawNode::Open(replica_options, &storage_).value();
-    replica_ = node_->replica();
     driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
-    node_context_ = std::make_unique<NodeContext>("A", replica_->clock(), driver_.get());
+    node_context_ = std::make_unique<NodeContext>("A", node_->clock(), driver_.get());
     options.cluster = "test";
     options.estimate_bytes = [] { return kKeys * kValueBytes; };
     options.stall_ms_max = kStallMs;
@@ -186,7 +185,6 @@ class SnapshotCallTest : public ::testing::Test {
   NoPeers outbox_;
   size_t values_without_snapshot_ = 0;
   std::unique_ptr<RawNode> node_;
-  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<SnapshotCalls> calls_;

@@ -221,13 +221,7 @@ TraceCalls::Streams TraceCalls::streams() const {
 }
 
 void TraceCalls::UpdateTracing() {
-  node_context_->driver()->Post([this](Replica* replica) {
-    if (IsTracing()) {
-      replica->StartTrace();
-    } else {
-      replica->StopTrace();
-    }
-  });
+  node_context_->driver()->Post([this](RawNode* node) { node->SetTracing(IsTracing()); });
 }
 
 void TraceCalls::Publish(const Tracer::Points& points) {

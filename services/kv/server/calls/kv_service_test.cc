@@ -375,9 +375,8 @@ class QueuedScansTest : public ::testing::Test {
     options.cluster = "test";
     options.boot_id = 1;
     node_ = RawNode::Open(options, &driver_storage_).value();
-    replica_ = node_->replica();
     driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &driver_storage_, &outbox_);
-    node_context_ = std::make_unique<NodeContext>("A", replica_->clock(), driver_.get());
+    node_context_ = std::make_unique<NodeContext>("A", node_->clock(), driver_.get());
     service_ =
         std::make_unique<KvServiceImpl>(Limits(), BulkLimits(), node_context_.get(), &storage_, nullptr);
     ASSERT_TRUE(driver_->Start().ok());
@@ -414,7 +413,6 @@ class QueuedScansTest : public ::testing::Test {
   MemoryStorage driver_storage_;  // The driver takes snapshots, too.
   testing::NoPeers outbox_;
   std::unique_ptr<RawNode> node_;
-  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> service_;

@@ -5,7 +5,7 @@
 
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/failover/failover.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/heartbeat_codec.h"
 #include "services/server/message_bytes.h"
 
@@ -43,7 +43,7 @@ absl::Status HeartbeatInbox::Receive(const grpc::CallbackServerContext& context,
   absl::MutexLock lock(&mutex_);
   if (waiting_.empty()) {
     const absl::Status refusal =
-        node_context_->driver()->PostToFailover([this](Failover* failover) { Deliver(failover); });
+        node_context_->driver()->PostToFailover([this](RawNode* node) { Deliver(node); });
     if (!refusal.ok()) return refusal;
   }
   if (waiting_.size() == kWaitingMax) waiting_.pop_front();
@@ -52,13 +52,13 @@ absl::Status HeartbeatInbox::Receive(const grpc::CallbackServerContext& context,
 }
 
 // Failover ignores all senders except the members' processes. Only their connections stay protected.
-void HeartbeatInbox::Deliver(Failover* failover) {
+void HeartbeatInbox::Deliver(RawNode* node) {
   std::deque<Received> waiting;
   {
     absl::MutexLock lock(&mutex_);
     waiting.swap(waiting_);
   }
-  const std::vector<Peer>& peers = replica_->peers();
+  const std::vector<Peer>& peers = node->replica().peers();
   protections_.resize(peers.size());
   for (Received& received : waiting) {
     for (PeerIndex i = 0; i < peers.size(); ++i) {
@@ -66,7 +66,7 @@ void HeartbeatInbox::Deliver(Failover* failover) {
         protections_[i] = received.protection;
     }
     if (faults_ == nullptr || faults_->Admits(received.heartbeat))
-      failover->Receive(std::move(received.heartbeat));
+      node->ReceiveHeartbeat(std::move(received.heartbeat));
   }
 }
 

@@ -24,8 +24,8 @@ namespace lamppost::kv {
 class HeartbeatInbox {
  public:
   // All must outlive this object, which must outlive the driver's thread. `faults` may be null.
-  HeartbeatInbox(NodeContext* node_context, Replica* replica, FaultyOutbox* faults)
-      : node_context_(node_context), replica_(replica), faults_(faults) {}
+  HeartbeatInbox(NodeContext* node_context, FaultyOutbox* faults)
+      : node_context_(node_context), faults_(faults) {}
 
   // Implements ReplicationService.Heartbeat. Does not wait for the driver.
   absl::Status Receive(const grpc::CallbackServerContext& context, const grpc::ByteBuffer& in,
@@ -42,10 +42,9 @@ class HeartbeatInbox {
 
   absl::StatusOr<Heartbeat> Check(const grpc::CallbackServerContext& context,
                                   const grpc::ByteBuffer& in) const;
-  void Deliver(Failover* failover);
+  void Deliver(RawNode* node);
 
   NodeContext* const node_context_;
-  Replica* const replica_;
   FaultyOutbox* const faults_;
   absl::Mutex mutex_;
   std::deque<Received> waiting_ ABSL_GUARDED_BY(mutex_);  // Unless it is empty, a Deliver is posted.

@@ -12,6 +12,7 @@
 #include "services/common/grpc_status.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/slices.h"
@@ -100,9 +101,9 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
 
   void OnReadInitialMetadataDone(bool ok) override {
     if (!ok) return;
-    node_context_->driver()->Post([this, self = self_](Replica* replica) {
+    node_context_->driver()->Post([this, self = self_](RawNode* node) {
       connected_ = true;
-      replica->LinkUp(peer_);
+      node->LinkUp(peer_);
     });
   }
 
@@ -118,11 +119,11 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
                              "the counter in the peer's answer exceeds the maximum"));
     }
     // On this thread, the clock could pass each reservation before the calls that wait for it have used it.
-    const absl::Status refusal = node_context_->driver()->PostCall(
-        [this, self = self_, answer = *std::move(answer)](Replica* replica) {
+    const absl::Status refusal =
+        node_context_->driver()->PostCall([this, self = self_, answer = *std::move(answer)](RawNode* node) {
           if (!connected_ || ended_ || !node_context_->Admits(answer)) return;
-          replica->Follow(answer);
-          replica->ReceiveAnswer(peer_, answer);
+          node->Follow(answer);
+          node->ReceiveAnswer(peer_, answer);
         });
     if (!refusal.ok()) return Abort(refusal);
     StartRead(&response_);
@@ -141,10 +142,10 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
 
   void OnDone(const grpc::Status& status) override {
     const absl::Status why = abort_reason_.ok() ? FromGrpcStatus(status) : abort_reason_;
-    node_context_->driver()->Post([this, self = self_, why](Replica* replica) {
+    node_context_->driver()->Post([this, self = self_, why](RawNode* node) {
       ended_ = true;
       was_denied_ = absl::IsUnauthenticated(why) || absl::IsPermissionDenied(why);
-      replica->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
+      node->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
     });
     StreamCount* const streams = streams_;
     self_.reset();  // May delete this object.
@@ -203,8 +204,8 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
       return Abort(InvalidInput(reasons::kMessageInvalid, "the peer has confirmed an unknown frame"));
     if (now_ms >= next_report_ms_) {
       next_report_ms_ = now_ms + kFrameReportMs;
-      node_context_->driver()->Post([this, self = self_, frame](Replica* replica) {
-        if (connected_ && !ended_) replica->ReceiveReceipt(peer_, *frame);
+      node_context_->driver()->Post([this, self = self_, frame](RawNode* node) {
+        if (connected_ && !ended_) node->ReceiveReceipt(peer_, *frame);
       });
     }
     WriteNext();
@@ -295,7 +296,7 @@ void PeerLink::FollowName() {
           {{"error", std::string(targets.status().message())}});
     }
     node_context_->driver()->Post([peer = peer_, why = std::string(targets.status().message())](
-                                      Replica* replica) { replica->LinkDown(peer, why); });
+                                      RawNode* node) { node->LinkDown(peer, why); });
     return;
   }
   if (std::find(targets->begin(), targets->end(), target_) != targets->end()) return;

@@ -79,11 +79,10 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   options.boot_id = 1;
   options.peer_addresses = {"http://" + target};
   const std::unique_ptr<RawNode> node = RawNode::Open(options, &storage).value();
-  Replica* const replica = node->replica();
   SingleLinkOutbox outbox;
   StreamCount streams;
   Driver driver({}, node.get(), &storage, &outbox);
-  NodeContext node_context("A", replica->clock(), &driver);
+  NodeContext node_context("A", node->clock(), &driver);
   outbox.link =
       std::make_unique<PeerLink>(0, "http://peer", *ParseAddress(target), nullptr, &node_context, &streams);
   ASSERT_TRUE(driver.Start().ok());
@@ -92,7 +91,7 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   // Blocks the driver, so that the answer has to wait.
   absl::Notification is_blocked;
   absl::Notification may_continue;
-  driver.Post([&](Replica*) {
+  driver.Post([&](RawNode*) {
     is_blocked.Notify();
     may_continue.WaitForNotification();
   });
@@ -102,7 +101,7 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   outbox.link->Shutdown();
   may_continue.Notify();
   driver.Stop();
-  EXPECT_GE(replica->clock()->now(), 100 * LamportClock::kBlock);
+  EXPECT_GE(node->clock()->now(), 100 * LamportClock::kBlock);
 }
 
 TEST(FrameWindowTest, HoldsAboutAsManyFramesAsTheLinkCarriesInASecond) {

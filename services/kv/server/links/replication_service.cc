@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/server/codec/sync_frames.h"
@@ -94,7 +95,7 @@ class InboundStream : public SyncReactor {
   void OnCancel() override { Close(absl::CancelledError("the peer has gone")); }
 
   void OnDone() override {
-    node_context_->driver()->Post([link = link_](Replica* replica) { replica->InboundDown(link); });
+    node_context_->driver()->Post([link = link_](RawNode* node) { node->InboundDown(link); });
     service_->Remove(link_);
     self_.reset();  // May delete this object.
   }
@@ -122,8 +123,7 @@ class InboundStream : public SyncReactor {
   void ConfirmFrame() {
     if (const uint64_t now_ms = MonotonicMs(); now_ms >= next_report_ms_) {
       next_report_ms_ = now_ms + kFrameReportMs;
-      node_context_->driver()->Post(
-          [frame = frames_->frames()](Replica* replica) { replica->NoteFrame(frame); });
+      node_context_->driver()->Post([frame = frames_->frames()](RawNode* node) { node->NoteFrame(frame); });
     }
     SendAnswer(std::nullopt);
     Read();
@@ -140,25 +140,25 @@ class InboundStream : public SyncReactor {
     node_context_->CountAnswer(*context_);
     message_ = **std::move(message);
     message_.reached_at = reached_at_;
-    node_context_->driver()->Post([this, self = self_](Replica* replica) { Deliver(replica); });
+    node_context_->driver()->Post([this, self = self_](RawNode* node) { Deliver(node); });
   }
 
   // The next message is read once the driver has taken this one.
-  void Deliver(Replica* replica) {
+  void Deliver(RawNode* node) {
     // Without TLS, a client can open this stream, too. The replica rejects its message.
-    const bool is_member = replica->members().CheckSender(message_) == Refusal::kNone;
+    const bool is_member = node->replica().members().CheckSender(message_) == Refusal::kNone;
     const bool moves_clock = is_member || !LeadsTooFar(message_.clock.counter);
     if (moves_clock) {
       if (absl::Status status = node_context_->CheckJump(message_.clock.counter, &service_->jumps_);
           !status.ok())
         return Close(status);
     }
-    if (!frames_ && is_member) frames_.emplace(replica->options().memory_bytes_max);
+    if (!frames_ && is_member) frames_.emplace(node->replica().options().memory_bytes_max);
     const SyncMessage message = std::move(message_);
     Read();
     if (!node_context_->Admits(message)) return;
-    if (moves_clock) replica->Follow(message);
-    replica->Receive(link_, message);
+    if (moves_clock) node->Follow(message);
+    node->Receive(link_, message);
   }
 
   void WriteNext() {
@@ -239,7 +239,7 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
       status.Update(node_context_->CheckReadable());
       status.ok() ? Call::Answer(std::move(pending->call)) : Call::Fail(std::move(pending->call), status);
     };
-    PostCall(node_context_->driver(), pending, [this, pending, finish](Replica*) {
+    PostCall(node_context_->driver(), pending, [this, pending, finish](RawNode*) {
       const v1::VouchRequest& request = pending->call->request();
       const OwedWrites owed = {ClusterId::FromFinal(request.cluster_id()), FromProto(request.writes()),
                                FromProto(request.unconfirmed_writes()), request.may_be_incomplete()};

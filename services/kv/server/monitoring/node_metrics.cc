@@ -8,6 +8,7 @@
 
 #include "services/common/enum_word.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 
 namespace lamppost::kv {
 namespace {
@@ -356,7 +357,7 @@ NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
         };
         // Further scrapes wait for this answer, so it must come even if too many queries wait.
         if (!parts_.driver->PostQuery(query).ok())
-          parts_.driver->Post([query](Replica* replica) { query(*replica); });
+          parts_.driver->Post([query](RawNode* node) { query(node->replica()); });
       }) {}
 
 ReplicaFacts NodeMetrics::FactsOf(const Replica& replica) const {

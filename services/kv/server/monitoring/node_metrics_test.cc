@@ -152,7 +152,6 @@ class NodeMetricsTest : public ::testing::Test {
     options.cluster = "test";
     options.boot_id = 1;
     node_ = RawNode::Open(options, &storage_).value();
-    replica_ = node_->replica();
     driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
     NodeMetricsParts parts;
     parts.driver = driver_.get();
@@ -182,7 +181,6 @@ class NodeMetricsTest : public ::testing::Test {
   NoPeers outbox_;
   LagWatch lag_;
   std::unique_ptr<RawNode> node_;
-  Replica* replica_ = nullptr;
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeMetrics> metrics_;
 };
@@ -204,7 +202,7 @@ TEST_F(NodeMetricsTest, CountsWritesAndCommits) {
 TEST_F(NodeMetricsTest, ReportsABlockedDriverAndTheOtherMetrics) {
   absl::Notification stuck;
   absl::Notification release;
-  driver_->Post([&](Replica*) {
+  driver_->Post([&](RawNode*) {
     stuck.Notify();
     release.WaitForNotification();
   });

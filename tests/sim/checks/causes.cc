@@ -1,0 +1,64 @@
+#include "tests/sim/checks/causes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::sim {
+
+void DecisionsHaveCauses::OnStarted(NodeIndex node) {
+  const uint64_t now_ms = facts().node(node).NodeMs();
+  for (NodeIndex other = 0; other < facts().size(); ++other) contacts_[{node, other}] = {now_ms, now_ms};
+}
+
+void DecisionsHaveCauses::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
+  if (packet.IsAnswer() && std::get<kv::SyncAnswer>(packet.body).refusal == kv::Refusal::kNone)
+    contacts_[{node, packet.from}].arrived_ms = facts().node(node).NodeMs();
+}
+
+void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const Contact& contact) {
+  const Node& host = facts().node(node);
+  const uint64_t silence_ms = host.NodeMs() - contact.answered_ms;
+  const std::string decision = absl::StrCat("node ", NodeId(node), " gives ", NodeId(other), " up");
+  Compared();
+  if (!host.IsDiskShort()) Violated(decision + ", although its disk has room");
+  if (silence_ms < Node::kAbsenceMs)
+    Violated(absl::StrCat(decision, " only ", silence_ms, " ms after its answer"));
+  const Plan& plan = facts().plan();
+  const auto has_struck = [this](const Strike& strike) { return 1000 * strike.at_ms <= facts().now_us(); };
+  if (!plan.IsPair() && std::ranges::none_of(plan.strikes, has_struck) &&
+      plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) == 0)
+    Violated(decision + ", although no fault has struck");
+}
+
+void DecisionsHaveCauses::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
+  const Node& host = facts().node(node);
+  for (NodeIndex other = 0; other < facts().size(); ++other) {
+    Contact& contact = contacts_[{node, other}];
+    const bool was_given_up = std::exchange(contact.is_given_up, HasGivenUpNow(host, other));
+    if (contact.is_given_up && !was_given_up) CheckGivingUp(node, other, contact);
+    if (contact.is_given_up && !facts().MayServeAlone(node))
+      Violated(absl::StrCat("node ", NodeId(node), " gives ", NodeId(other), " up without a claim"));
+    contact.answered_ms = contact.arrived_ms;
+    if (facts().WasAlwaysMember(node) && facts().WasAlwaysMember(other) && !host.HasMember(other))
+      Violated(
+          absl::StrCat("node ", NodeId(node), " drops the member ", NodeId(other), " without a request"));
+  }
+  if (host.replica().local_state().removed && facts().WasAlwaysMember(node))
+    Violated(absl::StrCat("node ", NodeId(node), " takes itself for removed without a request"));
+  if (!host.replica().ExpiresEarly()) return;
+  Compared();
+  if (!facts().ExpiresEarly(node))
+    Violated(absl::StrCat("node ", NodeId(node),
+                          " does not wait for its members before it removes expired values"));
+}
+
+void DecisionsHaveCauses::OnEnd() {
+  for (const auto& [nodes, contact] : contacts_) {
+    if (contact.is_given_up)
+      Violated(absl::StrCat("node ", NodeId(nodes.first), " never waits for ", NodeId(nodes.second), " again"));
+  }
+}
+
+}  // namespace lamppost::sim

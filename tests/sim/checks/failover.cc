@@ -1,0 +1,271 @@
+#include "tests/sim/checks/failover.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/request_table.h"
+#include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::sim {
+namespace {
+
+// As docs/redis.md defines the size of the keys.
+constexpr uint64_t kBytesForARecord = 64;
+
+uint64_t VisibleBytes(kv::Transaction* transaction) {
+  std::vector<std::string> keys;
+  transaction->Scan({"\1", ""}, SIZE_MAX, [&](absl::string_view key, kv::Value::Kind, uint64_t) {
+    keys.emplace_back(key);
+    return true;
+  });
+  uint64_t bytes = 0;
+  for (const std::string& key : keys) {
+    const kv::Transaction::Item* const item = transaction->Find(key);
+    if (item == nullptr) continue;
+    bytes += kBytesForARecord + key.size() + item->value.bytes.size();
+    if (!kv::IsCollection(item->value.kind)) continue;
+    transaction->Open(key, item->value.kind)->Walk([&](const kv::Collection::Element& element) {
+      bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
+      return true;
+    });
+  }
+  return bytes;
+}
+
+bool CountsOrDecides(const kv::Operation& operation) {
+  const model::Command command = CommandOf(operation);
+  const auto counts = [](const kv::FieldChange& field) { return field.delta.has_value(); };
+  return command.verb == model::Verb::kIncrement || command.if_exists ||
+         absl::c_any_of(command.map.fields, counts);
+}
+
+// Only the answer to a single increment has a sum.
+std::string ResultText(const kv::Proposal& proposal, const kv::WriteResult& result) {
+  const bool has_sum = proposal.operations.size() == 1 && !proposal.operations[0].Is<kv::action::Expire>() &&
+                       CommandOf(proposal.operations[0]).map.fields.size() <= 1;
+  return absl::StrCat("version ", ToString(result.version), ", sum ", has_sum ? result.sum.value_or(0) : 0,
+                      ", found ", result.found ? 1 : 0, ", added ", result.added, ", removed ",
+                      result.removed);
+}
+
+}  // namespace
+
+void RepliesAreDurable::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+  const Timestamp& version = reply.written.version;
+  if (!facts().plan().IsPair() || facts().plan().durability != kv::Durability::kSync || version.counter == 0)
+    return;
+  Compared();
+  for (const Origin& member : facts().node(node).state().epoch.in_sync) {
+    if (!facts().node(NodeOfId(member.node_id)).flushed_writes().Covers(version))
+      Violated(
+          absl::StrCat(ToString(version), " is acknowledged before ", member.node_id, " has flushed it"));
+  }
+}
+
+void InSyncNodesHaveWholeWrites::OnCommitted(NodeIndex node, const kv::Output&) {
+  if (!facts().KeepsPromises()) return;
+  const Node& host = facts().node(node);
+  std::set<Timestamp>& begun = begun_[node];
+  for (const Facts::Stored& stored : facts().stored()) begun.insert(stored.version.timestamp);
+  std::erase_if(begun, [&](const Timestamp& write) { return host.committed_writes().Covers(write); });
+  const bool is_listed =
+      host.state().role == kv::Role::kReplica && host.state().epoch.Includes(host.replica().me());
+  if (!host.state().is_in_sync && !is_listed) return;
+  Compared();
+  for (const Timestamp& timestamp : begun) {
+    const Write& write = *facts().Find(timestamp);
+    const auto is_held = [&](const Write::Change& change) {
+      return facts().Holds(node, change.key, timestamp) || facts().IsCollectedBy(node, change.key, timestamp);
+    };
+    const auto is_shown = [&](const Write::Change& change) {
+      return facts().HeldChange(node, change.key) == &change;
+    };
+    if (!write.internal && absl::c_any_of(write.changes, is_shown) && !absl::c_all_of(write.changes, is_held))
+      Violated(absl::StrCat(NodeId(node), " is in sync with only a part of ", ToString(timestamp)));
+  }
+}
+
+void PrimaryIsComplete::OnRecovered(NodeIndex primary) {
+  if (!facts().KeepsPromises() && facts().AnyDiskLost()) return;
+  Compared();
+  if (const Write* const write = facts().FindAcknowledged(facts().node(primary).committed_writes()))
+    Violated(absl::StrCat("the primary ", NodeId(primary), " lacks ", ToString(write->timestamp)));
+}
+
+void OnlyUnconfirmedWritesAreUndone::CheckShown(const Write& write) {
+  const bool has_all_writes =
+      facts().KeepsPromises() || (!facts().plan().HasWitness() && !facts().AnyDiskLost());
+  if (has_all_writes && write.undone && write.acknowledged)
+    Violated(absl::StrCat(NodeId(write.coordinator), " has undone ", ToString(write.timestamp),
+                          ", which a reply shows"));
+}
+
+// The ledger keeps the strings that were not overwritten in the same group.
+void OnlyUnconfirmedWritesAreUndone::CheckLedger(NodeIndex node, const std::string& key,
+                                                 const Timestamp& undone) {
+  const Write::Change& change = *facts().FindChange(undone, key);
+  const Write::Change* const restored = facts().HeldChange(node, key);
+  if (!facts().KeepsPromises() || !kv::IsClientKey(key) || !facts().IssuedBy(node).empty() ||
+      !change.ReadAt(facts().node(node).WallMs()).value || kv::IsCollection(change.value->kind) ||
+      (restored != nullptr && restored->value == change.value) || facts().plan().ledger_entries_max < 1000)
+    return;
+  const auto keeps_it = [&](const auto& held) {
+    const Write::Change* const entry =
+        kv::IsConflictKey(held.first) ? facts().HeldChange(node, held.first) : nullptr;
+    if (entry == nullptr || !entry->value) return false;
+    const kv::Conflict conflict = kv::DecodeConflict(entry->value->bytes).value();
+    return conflict.key == key && conflict.loser.value == change.value;
+  };
+  if (absl::c_none_of(facts().HeldBy(node), keeps_it))
+    Violated(absl::StrCat(NodeId(node), " has undone ", key, " of ", ToString(undone),
+                          ", but the ledger lacks it"));
+}
+
+void OnlyUnconfirmedWritesAreUndone::OnCommitted(NodeIndex node, const kv::Output&) {
+  for (const Write* write : facts().UndoneBy(node)) {
+    Compared();
+    CheckShown(*write);
+  }
+  for (const Facts::Stored& stored : facts().stored()) {
+    if (stored.previous && stored.version.timestamp < *stored.previous && facts().IsUndone(*stored.previous))
+      CheckLedger(node, stored.key, *stored.previous);
+  }
+  for (const Facts::Removed& removed : facts().removed()) {
+    if (facts().IsUndone(removed.version)) CheckLedger(node, removed.key, removed.version);
+  }
+}
+
+void OnlyUnconfirmedWritesAreUndone::OnReply(NodeIndex, const Request&, const Reply& reply) {
+  if (const Write* const write = facts().Find(reply.written.version)) CheckShown(*write);
+}
+
+void UnconfirmedWritesStay::CheckRemoval(NodeIndex node, const std::string& key, const Timestamp& version) {
+  const Node& host = facts().node(node);
+  const Write& write = *facts().Find(version);
+  if (write.coordinator != node || write.internal || write.acknowledged || write.undone ||
+      !host.state().epoch.Includes(host.replica().me()) || host.state().epoch.in_sync.size() < 2 ||
+      (host.state().role != kv::Role::kPrimary && !host.replica().HasUnconfirmed()))
+    return;
+  Compared();
+  if (host.peer()->committed_writes().Covers(version)) return;
+  Violated(absl::StrCat(NodeId(node), " removes ", absl::CHexEscape(key), ", although its peer lacks ",
+                        ToString(version)));
+}
+
+void UnconfirmedWritesStay::OnCommitted(NodeIndex node, const kv::Output&) {
+  if (!facts().plan().IsPair() || facts().AnyDiskLost()) return;
+  for (const Facts::Removed& removed : facts().removed()) CheckRemoval(node, removed.key, removed.version);
+  for (const Facts::Stored& stored : facts().stored()) {
+    const Write* const write = facts().Find(stored.version.timestamp);
+    const Write::Change* const change = write == nullptr ? nullptr : write->Find(stored.key);
+    if (change != nullptr && change->is_removal && !write->is_eviction && write->coordinator == node)
+      CheckRemoval(node, stored.key, *change->replaced);
+  }
+}
+
+void RetriesRunOnce::OnProposed(NodeIndex, const kv::Proposal& proposal, const kv::VersionVector&) {
+  if (!facts().plan().IsPair() || proposal.request_id.empty()) return;
+  const Named named = {kv::RequestTable::TagOf(proposal).fingerprint,
+                       absl::c_any_of(proposal.operations, CountsOrDecides)};
+  Named& first = named_.try_emplace(proposal.request_id, named).first->second;
+  first.is_reused |= first.fingerprint != named.fingerprint;
+}
+
+bool RetriesRunOnce::RunsOnce(const Named& named) const {
+  if (named.is_reused) return false;
+  return facts().KeepsPromises() ||
+         (named.counts_or_decides && !facts().plan().HasWitness() && !facts().AnyDiskLost());
+}
+
+void RetriesRunOnce::OnReply(NodeIndex, const Request& request, const Reply& reply) {
+  const auto it = named_.find(request.proposal.request_id);
+  if (it == named_.end() || !RunsOnce(it->second)) return;
+  std::string& first = it->second.result;
+  if (!reply.status.ok() && ErrorReason(reply.status) != reasons::kConditionFailed) return;
+  Compared();
+  const std::string result = ResultText(request.proposal, reply.written);
+  if (first.empty() && reply.written.version.counter != 0) first = result;
+  if (!first.empty() && result != first)
+    Violated(absl::StrCat(it->first, " gets ", result, " instead of ", first));
+}
+
+void RetriesRunOnce::OnEnd() {
+  std::map<std::string, int> effects;
+  for (const auto& [origin, writes] : facts().writes()) {
+    for (const std::unique_ptr<Write>& write : writes) {
+      const bool was_kept = (write->acknowledged && !write->undone) || (write->committed && !write->gone);
+      if (was_kept && facts().node(0).committed_writes().Covers(write->timestamp))
+        ++effects[write->request_id];
+    }
+  }
+  for (const auto& [id, named] : named_) {
+    if (!RunsOnce(named)) continue;
+    Compared();
+    if (effects[id] > 1 || (effects[id] == 0 && !named.result.empty()))
+      Violated(absl::StrCat("request ", id, " has taken effect ", effects[id], " times"));
+  }
+}
+
+void OnlyTheLimitEvicts::CheckLimit(NodeIndex node, const char* action, uint64_t written_bytes) {
+  Compared();
+  kv::Transaction before(&facts().node(node).disk().undamaged(), nullptr, facts().node(node).group_unix_ms());
+  const uint64_t bytes = VisibleBytes(&before) + written_bytes;
+  const uint64_t limit_bytes = facts().plan().live_bytes_max;
+  if (limit_bytes != 0 && bytes > limit_bytes) return;
+  Violated(absl::StrCat(NodeId(node), " ", action, ", although clients see only ", bytes, " of ", limit_bytes,
+                        " bytes"));
+}
+
+// An eviction comes first in its group, so the disk still has the keys. A write follows those of its group.
+void OnlyTheLimitEvicts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
+  const Node& host = facts().node(node);
+  for (const Write* write : facts().UncommittedAt(node)) {
+    if (!write->is_eviction) continue;
+    CheckLimit(node, "evicts", 0);
+    if (!host.Executes()) Violated(absl::StrCat(NodeId(node), " evicts, although it runs no commands"));
+    kv::Transaction before(&host.disk().undamaged(), nullptr, host.group_unix_ms());
+    for (const Write::Change& change : write->changes) {
+      if (!before.Exists(change.key))
+        Violated(absl::StrCat(NodeId(node), " evicts ", change.key, ", which no client can see"));
+    }
+  }
+  const auto meets_limit = [](const kv::Reply& reply) {
+    return ErrorReason(reply.result.status()) == reasons::kMaxmemoryReached;
+  };
+  if (absl::c_none_of(output.replies, meets_limit)) return;
+  uint64_t written_bytes = 0;
+  for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
+    if (operation.space == kv::Space::kData && operation.value)
+      written_bytes += kBytesForARecord + operation.key.size() + operation.value->size();
+  }
+  CheckLimit(node, "rejects a write", written_bytes);
+}
+
+void NoRepairIsNeeded::OnSent(const Packet& packet) {
+  if (!facts().KeepsPromises() || facts().AnyDiskLost() || packet.IsAnswer()) return;
+  Compared();
+  if (std::get<kv::SyncMessage>(packet.body).repair_buckets != 0)
+    Violated(absl::StrCat(NodeId(packet.from), " repairs its peer"));
+}
+
+// Ten scripts and their pauses take twice their own time, less a short credit.
+void ReadersShareTheTime::OnInspected(NodeIndex node) {
+  constexpr size_t kScripts = 10;
+  std::deque<uint64_t>& began_ms = began_ms_[node];
+  began_ms.push_back(facts().node(node).NodeMs());
+  if (began_ms.size() <= kScripts) return;
+  Compared();
+  const uint64_t span_ms = began_ms.back() - began_ms.front();
+  began_ms.pop_front();
+  if (1000 * span_ms < (2 * kScripts - 1) * Node::kInspectionUs)
+    Violated(
+        absl::StrCat(NodeId(node), " has run ", kScripts, " slow scripts of readers in ", span_ms, " ms"));
+}
+
+}  // namespace lamppost::sim

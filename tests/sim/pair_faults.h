@@ -1,0 +1,44 @@
+// The faults of a pair. Each one is a row in the table in pair_faults.cc, with a function that applies it and
+// tells the Pair what to expect. Many use the fault of a cluster that has the same name.
+#ifndef LAMPPOST_TESTS_SIM_PAIR_FAULTS_H_
+#define LAMPPOST_TESTS_SIM_PAIR_FAULTS_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "tests/sim/plan.h"
+#include "tests/sim/random.h"
+
+namespace lamppost::sim {
+
+class World;
+
+// The faults that a plan prefers. Except in kChaos, the pair recovers before each fault.
+enum class Weather {
+  kMild,   // Kills, stops, hangs, long steps, slowness and hand-overs. These occur in any weather.
+  kDisks,  // Full, empty and old disks.
+  kCuts,
+  kChaos,  // All of these at any time, and some more.
+};
+
+struct PairFault {
+  const char* name;
+  uint64_t weight;  // How often plans draw it.
+  Weather weather;
+  // Strike::for_ms is its duration, and Strike::amount chooses a variant. Returns false if it is impossible
+  // at present.
+  bool (*strike)(World* world, const Strike& strike);
+  std::optional<Shape> shape = std::nullopt;  // Unset: both kinds of pairs.
+};
+
+const std::vector<PairFault>& PairFaults();
+// Returns null if the shape has no fault of that name.
+const PairFault* FindPairFault(const std::string& name, Shape shape);
+
+// Returns a duration, most often near the lease or the timeout.
+uint64_t DrawDurationMs(const Plan& plan, Random* random);
+
+}  // namespace lamppost::sim
+
+#endif  // LAMPPOST_TESTS_SIM_PAIR_FAULTS_H_

@@ -1,0 +1,54 @@
+#include "tests/sim/witness.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "tests/mutations/mutation.h"
+
+namespace lamppost::sim {
+namespace {
+
+// A record lists the names of stores, with spaces between them.
+bool NamesBoth(const std::string& record) {
+  return absl::StrContains(record, " ");
+}
+
+}  // namespace
+
+void Witness::Call(NodeIndex from, const std::string& url, kv::WitnessCall call,
+                   std::function<void(kv::WitnessAnswer)> on_answer) {
+  const uint64_t now_ms = scheduler_->now_ms();
+  const uint64_t held_ms =
+      NamesBoth(call.record.value_or("")) ? std::max(releases_held_until_ms_, now_ms) - now_ms : 0;
+  network_->Throw(
+      from, Network::kWitness, 1000 * held_ms, [=, this, token = call.record ? write_token_ : nullptr] {
+        network_->Throw(Network::kWitness, from, 0,
+                        [on_answer, answer = Serve(from, call, &stores_[url])] { on_answer(answer); });
+      });
+}
+
+kv::WitnessAnswer Witness::Serve(NodeIndex from, const kv::WitnessCall& call, Store* store) {
+  if (scheduler_->now_ms() < down_until_ms_) return {call.id, absl::UnavailableError("does not answer")};
+  if (store->incarnation == 0) store->incarnation = ++incarnations_;
+  Record& record = store->records[call.cluster_id];
+  if (!call.record) return {call.id, absl::OkStatus(), store->incarnation, record.version, record.text};
+  if (call.if_version != record.version) return {call.id, absl::AbortedError("the record has changed")};
+  if (!call.record->empty()) observer_->OnClaim(from, /*is_granted=*/!NamesBoth(*call.record));
+  if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && record.version && record.text == *call.record)
+    return {call.id};
+  record = {Timestamp{++store->counter, {kFirstUrl, store->incarnation}}, *call.record};
+  store->latest = record.text;
+  observer_->OnNote(absl::StrCat("the witness stores for ", NodeId(from), ": ", record.text));
+  return {call.id};
+}
+
+void Witness::Stop(uint64_t for_ms, bool loses_power) {
+  down_until_ms_ = std::max(down_until_ms_, scheduler_->now_ms() + for_ms);
+  for (auto& [url, store] : stores_) {
+    if (loses_power) store.incarnation = 0;
+  }
+}
+
+}  // namespace lamppost::sim
