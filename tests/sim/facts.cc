@@ -614,7 +614,9 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
   // The group has dropped a version, and stores another one. So its batch does not show the collection.
   if (const Write::Change* const dropped = held ? nullptr : committed) {
     NoteGivenUp(node);
-    if (NoteDrop(node, key) && !dropped->value) collected_[key].insert(HeldBy(node).at(key));
+    // At a pair, an undo can leave the key without either of them.
+    const bool may_be_missed = NoteDrop(node, key) || (plan_.IsPair() && !IsUndone(HeldBy(node).at(key)));
+    if (may_be_missed && !dropped->value) collected_[key].insert(HeldBy(node).at(key));
   }
   const bool is_written = version.arrival.way == kv::Arrival::Way::kWritten;
   if (!is_written && kv::IsSystemKey(key)) return;

@@ -271,7 +271,8 @@ void Node::After(uint64_t delay_us, Thread thread, Action action) {
 }
 
 bool Node::IsSettled() const {
-  return IsUp() && !paused_ && waiting_.empty() && waiting_reads_.empty() && replica_->Converged() &&
+  const bool is_committing = in_flight_ != nullptr && !in_flight_->batch.empty();
+  return IsUp() && !paused_ && !is_committing && waiting_.empty() && waiting_reads_.empty() && replica_->Converged() &&
          readiness_ == kv::Readiness::kReady;
 }
 

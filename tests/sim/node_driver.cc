@@ -175,6 +175,7 @@ void Node::AdvancePipeline() {
   SendReplies(ready.sendable.replies);
   if (ready.output) SendReplies(ready.output->replies);
   ServeWaitingReads();
+  if (node_->IsInGroup() && port_) KeepAliveDuringGroup();
   if (node_->IsInGroup()) return;
   for (const Action& run : std::exchange(after_reservation_, {})) run();
   if (ending_) return EndByItself(Loss::kNothing);

@@ -14,6 +14,8 @@ namespace {
 
 // Longer than the wait of a node without a primary, and the longest delay before a readmission.
 constexpr uint64_t kRecoveryMs = 100'000;
+// A primary notices a full replica only one timeout after the next write, which may be the probe.
+constexpr uint64_t kProbeDelayMsMax = 2500;
 constexpr size_t kProbeKey = 900;
 
 // On such a network, a fault can strike at any moment.
@@ -205,7 +207,7 @@ void Pair::OnReply(NodeIndex index, const Request&, const Reply&) {
 
 void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
   const kv::ElectionState& state = nodes_[node]->state();
-  if (has_recovered_ && !HasRoughNetwork(plan_) && (!state.is_in_sync || state.epoch.in_sync.size() < 2))
+  if (has_recovered_ && !have_promises_ended_ && !HasRoughNetwork(plan_) && (!state.is_in_sync || state.epoch.in_sync.size() < 2))
     findings_->Violated("causes", absl::StrCat(NodeId(node), " goes on without its peer, but not after a fault"));
   const kv::Loss loss = state.loss;
   if (loss != kv::Loss::kNone && loss != kv::Loss::kUnknown && !has_lost_disk_)
@@ -284,7 +286,7 @@ void Pair::AwaitService(const std::vector<Node*>& nodes, uint64_t limit_ms, uint
   const uint64_t end_ms = limit_ms + (plan_.window_bytes <= kSmallWindowBytes ? 2 * slow_ms : slow_ms);
   const auto probe = std::make_shared<Probe>();
   for (const Node* const node : nodes) {
-    IfStillAlone(world_->random()->Between(0, limit_ms / 2),
+    IfStillAlone(world_->random()->Between(0, std::min(limit_ms / 2, kProbeDelayMsMax)),
                  [=, this] { SendProbe(node->index(), end_ms, probe); });
   }
   IfStillAlone(end_ms, [=, this] {

@@ -231,18 +231,24 @@ void GreedyReaders(const Scene& scene) {
 
 // ---- Disks
 
+// A hybrid clock outruns its reservation during a slow flush, so a request can need four flushes.
+uint64_t SlowMsOf(const Plan& plan, uint64_t flush_ms) {
+  return plan.hybrid_nodes == 0 ? kSlowMs : std::max(kSlowMs, 4 * flush_ms);
+}
+
 void SlowFlushesAtOne(const Scene& scene) {
+  const uint64_t flush_ms = scene.random->Pick<uint64_t>({100, 300, 700, 1500, 1900, 3000});
+  const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
   scene.pair->ExpectSteadyPrimary(scene.other);
-  scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs(), kSlowMs);
-  scene.SlowFlushes(scene.victim, scene.random->Pick<uint64_t>({100, 300, 700, 1500, 1900, 3000}),
-                    scene.IsVariant(50) ? scene.plan.FailOverMs() + kSlowMs : scene.for_ms);
+  scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs(), slow_ms);
+  scene.SlowFlushes(scene.victim, flush_ms, scene.IsVariant(50) ? scene.plan.FailOverMs() + slow_ms : scene.for_ms);
 }
 
 void SlowFlushesAtBoth(const Scene& scene) {
   const uint64_t flush_ms = scene.random->Pick<uint64_t>({300, 700, 1500});
-  scene.pair->ExpectService({scene.victim, scene.other}, scene.plan.FailOverMs(), kSlowMs);
-  for (Node* node : {scene.victim, scene.other})
-    scene.SlowFlushes(node, flush_ms, scene.plan.FailOverMs() + kSlowMs);
+  const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
+  scene.pair->ExpectService({scene.victim, scene.other}, scene.plan.FailOverMs(), slow_ms);
+  for (Node* node : {scene.victim, scene.other}) scene.SlowFlushes(node, flush_ms, scene.plan.FailOverMs() + slow_ms);
 }
 
 // With interval, the node serves as usual until its next flush has stalled.
@@ -362,9 +368,10 @@ void IsolateNodes(const Scene& scene) {
   scene.CutPair(scene.for_ms);
 }
 
-// A node may learn that it is dropped or deposed, and then waits before it serves alone.
+// After one timeout, a node may learn that it is dropped or deposed. It misses its peer after a second one, and
+// then waits before it serves alone.
 void CutOneWayOfPair(const Scene& scene) {
-  ExpectServiceInCut(scene, scene.plan.FailOverMs() + scene.plan.wait_ms);
+  ExpectServiceInCut(scene, 2 * scene.plan.timeout_max_ms + 1000 + scene.plan.wait_ms);
   scene.NoteCutFor(scene.for_ms);
   if (scene.IsVariant(50)) return scene.Block(scene.victim, scene.for_ms);
   scene.CutWay(scene.victim->index(), scene.other->index(), scene.for_ms);

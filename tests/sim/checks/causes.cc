@@ -27,8 +27,9 @@ void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const C
     Violated(absl::StrCat(decision, " only ", silence_ms, " ms after its answer"));
   const Plan& plan = facts().plan();
   const auto has_struck = [this](const Strike& strike) { return 1000 * strike.at_ms <= facts().now_us(); };
-  if (!plan.IsPair() && std::ranges::none_of(plan.strikes, has_struck) &&
-      plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) == 0)
+  const bool is_rough = plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) > 0 ||
+                        4 * (plan.latency_max_us + plan.commit_max_us) >= 1000 * Node::kAbsenceMs;
+  if (!plan.IsPair() && !is_rough && std::ranges::none_of(plan.strikes, has_struck))
     Violated(decision + ", although no fault has struck");
 }
 

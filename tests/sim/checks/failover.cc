@@ -18,7 +18,8 @@ namespace {
 // As docs/redis.md defines the size of the keys.
 constexpr uint64_t kBytesForARecord = 64;
 
-uint64_t VisibleBytes(kv::Transaction* transaction) {
+// An element counts with its stored value, which can include increments that a merge has ended.
+uint64_t VisibleBytes(const Facts& facts, NodeIndex node, kv::Transaction* transaction) {
   std::vector<std::string> keys;
   transaction->Scan({"\1", ""}, SIZE_MAX, [&](absl::string_view key, kv::Value::Kind, uint64_t) {
     keys.emplace_back(key);
@@ -31,7 +32,9 @@ uint64_t VisibleBytes(kv::Transaction* transaction) {
     bytes += kBytesForARecord + key.size() + item->value.bytes.size();
     if (!kv::IsCollection(item->value.kind)) continue;
     transaction->Open(key, item->value.kind)->Walk([&](const kv::Collection::Element& element) {
-      bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
+      const Write::Change* const held = facts.HeldChange(node, kv::EncodeElementKey({key, item->value.kind, element.name()}));
+      const kv::Value value = held != nullptr && held->value ? *held->value : element.value();
+      bytes += kBytesForARecord + key.size() + element.name().size() + value.bytes.size();
       return true;
     });
   }
@@ -215,7 +218,7 @@ void RetriesRunOnce::OnEnd() {
 void OnlyTheLimitEvicts::CheckLimit(NodeIndex node, const char* action, uint64_t written_bytes) {
   Compared();
   kv::Transaction before(&facts().node(node).disk().undamaged(), nullptr, facts().node(node).group_unix_ms());
-  const uint64_t bytes = VisibleBytes(&before) + written_bytes;
+  const uint64_t bytes = VisibleBytes(facts(), node, &before) + written_bytes;
   const uint64_t limit_bytes = facts().plan().live_bytes_max;
   if (limit_bytes != 0 && bytes > limit_bytes) return;
   Violated(absl::StrCat(NodeId(node), " ", action, ", although clients see only ", bytes, " of ", limit_bytes,

@@ -19,6 +19,12 @@ bool MustBeKept(const Write& write) {
   return write.committed && !write.gone;
 }
 
+// Suppose that C has given D up, and has collected a deletion. While D receives the full Sync of C, it loses that
+// key before it gets C's GC watermark. So does a third node that gets D's data meanwhile.
+bool IsDeletedEarly(const Facts& facts, const std::string& key, const Timestamp& version) {
+  return facts.WasDroppedEarly(key) && facts.IsCollected(key, version);
+}
+
 }  // namespace
 
 void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
@@ -30,10 +36,7 @@ void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
       Compared();
       if (facts().Holds(node, change.key, write.timestamp)) continue;
       if (facts().IsCollectedBy(node, change.key, write.timestamp)) continue;
-      if (facts().IsRotten(change.key)) continue;
-      // Suppose that C and D have given each other up. While D receives the full Sync of C, it can send its
-      // own to a third node. That one then loses a key that C has deleted before it gets C's GC watermark.
-      if (facts().WasDroppedEarly(change.key) && facts().IsCollected(change.key, write.timestamp)) continue;
+      if (facts().IsRotten(change.key) || IsDeletedEarly(facts(), change.key, write.timestamp)) continue;
       Violated(absl::StrCat("node ", NodeId(node), " covers ", ToString(write.timestamp), " of ", change.key,
                             " but has neither this nor a higher version"));
     }
@@ -61,6 +64,7 @@ void AcknowledgedWritesSurvive::OnEnd() {
           // A node that lost the version without a trace may have sent a full Sync, so the others have
           // deleted it, too.
           if (facts().IsRotten(change.key)) continue;
+          if (facts().AnyDiskLost() && IsDeletedEarly(facts(), change.key, write->timestamp)) continue;
           Violated(absl::StrCat("write ", ToString(write->timestamp), " of ", change.key, " is lost at node ",
                                 NodeId(node)));
         }
@@ -100,6 +104,7 @@ std::vector<std::string> BatchesAreWhole::MissingKeys(NodeIndex node, const Writ
   for (const Write::Change& change : batch.changes) {
     const std::string& key = change.key;
     if (facts().Holds(node, key, batch.timestamp) || facts().IsRotten(key)) continue;
+    if (IsDeletedEarly(facts(), key, batch.timestamp)) continue;
     if (!facts().IsCollectedBy(node, key, batch.timestamp)) keys.push_back(key);
   }
   return keys;
