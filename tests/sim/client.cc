@@ -180,6 +180,7 @@ void Client::Try() {
   const ClientOperation& planned = job_->client_operation;
   request.is_redis = job_->is_redis =
       plan_.IsPair() && (request.transaction || planned.may_renew || (!IsWrite() && !HasSession()));
+  request.cannot_wait = planned.cannot_wait;
   request.deadline_us = job_->start_us + 1000 * planned.timeout_ms;
   job_->proposal.may_have_run_elsewhere = plan_.IsPair();
   if (HasSession() && !request.is_redis) job_->session = session_;

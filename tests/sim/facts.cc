@@ -197,7 +197,8 @@ void Facts::NoteGivenUp(NodeIndex node) {
 }
 
 bool Facts::MayServeAlone(NodeIndex node) const {
-  return !plan_.HasWitness() || this->node(node).state().witness.url.empty() || views_[node].has_claim || views_[node].is_forced;
+  return !plan_.HasWitness() || this->node(node).state().witness.url.empty() || views_[node].has_claim ||
+         views_[node].is_forced;
 }
 
 std::set<NodeIndex> Facts::UnawaitedBy(NodeIndex node) const {
@@ -206,7 +207,8 @@ std::set<NodeIndex> Facts::UnawaitedBy(NodeIndex node) const {
     if (HasGivenUpNow(this->node(node), other)) unawaited.insert(other);
   }
   const bool has_decided = views_[node].expired_early || this->node(node).replica().ExpiresEarly();
-  if (plan_.HasWitness() && (views_[node].has_claim || views_[node].is_forced) && has_decided) unawaited.insert(1 - node);
+  if (plan_.HasWitness() && (views_[node].has_claim || views_[node].is_forced) && has_decided)
+    unawaited.insert(1 - node);
   return unawaited;
 }
 

@@ -315,8 +315,8 @@ class Facts : public TimedObserver {
     std::vector<Write*> undone;
     bool awaits_earlier = false;  // The next OnMerge belongs to an OnUndo.
     bool expired_early = false;   // As the node had decided when the group began.
-    bool has_claim = false;  // The witness has granted it to the present process.
-    bool is_forced = false;  // By the operator, since the pair last recovered.
+    bool has_claim = false;       // The witness has granted it to the present process.
+    bool is_forced = false;       // By the operator, since the pair last recovered.
     bool lost = false;
     bool was_removed = false;
   };

@@ -272,8 +272,8 @@ void Node::After(uint64_t delay_us, Thread thread, Action action) {
 
 bool Node::IsSettled() const {
   const bool is_committing = in_flight_ != nullptr && !in_flight_->batch.empty();
-  return IsUp() && !paused_ && !is_committing && waiting_.empty() && waiting_reads_.empty() && replica_->Converged() &&
-         readiness_ == kv::Readiness::kReady;
+  return IsUp() && !paused_ && !is_committing && waiting_.empty() && waiting_reads_.empty() &&
+         replica_->Converged() && readiness_ == kv::Readiness::kReady;
 }
 
 void Node::ExchangeDisk(std::unique_ptr<Disk> disk) {
@@ -335,7 +335,9 @@ void Node::Take(const Packet& packet) {
     const std::optional<kv::PeerIndex> peer = PeerOf(packet.from);
     if (!peer || *peer >= links_.size()) return;
     if (links_[*peer].state != PeerLink::State::kUp || links_[*peer].link != packet.link) return;
-    node_->ReceiveAnswer(*peer, std::get<kv::SyncAnswer>(packet.body));
+    const auto& answer = std::get<kv::SyncAnswer>(packet.body);
+    if (answer.refusal == kv::Refusal::kNone) env_.observer->OnAnswerTaken(index_, packet.from);
+    node_->ReceiveAnswer(*peer, answer);
   });
 }
 
@@ -398,7 +400,7 @@ void Node::Propose(Request request) {
   if (port_) write.route_version = port_->RouteVersionOf(request);
   if (request.transaction && request.transaction->act == Act::kInspect) Inspect(&write);
   write.is_long = request.transaction && request.transaction->fields.size() >= kLargeSize && id % 4 == 0;
-  Action input = [this, write = std::move(write)]() mutable {
+  Action input = [this, cannot_wait = request.cannot_wait, write = std::move(write)]() mutable {
     kv::Proposal& proposal = write.proposal;
     env_.observer->OnProposed(index_, proposal, replica_->version_vector());
     const bool may_read = replica_->readiness() == kv::Readiness::kReady &&
@@ -407,6 +409,10 @@ void Node::Propose(Request request) {
     // A transaction returns no sum, and a pair may refuse its retry.
     if (may_read && proposal.id % 2 == 0 && (!port_ || proposal.request_id.empty()))
       proposal = AsTransaction(proposal);
+    // RawNode has no input for such a write, because only the replica itself makes them.
+    const kv::Route& route = port_ ? failover().route() : route_;
+    if (cannot_wait && route.kind == kv::Route::Kind::kExecute && route.version == write.route_version)
+      return const_cast<kv::Replica*>(replica_)->Propose(std::move(proposal));
     node_->Propose(std::move(write));
   };
   if (!request.transaction || plan_.share_ms == 0) return Enqueue(std::move(input), /*is_write=*/true);

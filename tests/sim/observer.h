@@ -101,6 +101,8 @@ class Observer {
   // The witness or the operator has let the node serve alone, or the node has returned that right.
   virtual void OnClaim(NodeIndex, bool /*is_granted*/) {}
   virtual void OnForced(NodeIndex) {}
+  // The present group gets an answer without a refusal, on the node's current link.
+  virtual void OnAnswerTaken(NodeIndex, NodeIndex /*from*/) {}
   // From now on, the faults are beyond those for which a pair promises to act as one store.
   virtual void OnPromisesEnded() {}
   // A pair has recovered from its faults so far.

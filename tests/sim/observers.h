@@ -76,6 +76,7 @@ class Observers : public Observer {
   void OnClaim(NodeIndex node, bool is_granted) override { Tell(&Observer::OnClaim, node, is_granted); }
   void OnPromisesEnded() override { Tell(&Observer::OnPromisesEnded); }
   void OnForced(NodeIndex node) override { Tell(&Observer::OnForced, node); }
+  void OnAnswerTaken(NodeIndex node, NodeIndex from) override { Tell(&Observer::OnAnswerTaken, node, from); }
   void OnRecovered(NodeIndex primary) override { Tell(&Observer::OnRecovered, primary); }
   void OnNote(const std::string& what) override { Tell(&Observer::OnNote, what); }
   void OnHealed() override { Tell(&Observer::OnHealed); }

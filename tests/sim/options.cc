@@ -16,8 +16,9 @@ std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* arg
   app.add_option("--seeds", options.seeds, "Number of seeds to run")->capture_default_str();
   app.add_option("--first", options.first_seed, "First seed to run")->capture_default_str();
   std::string shape;
-  CLI::Option* const shape_option = app.add_option("--shape", shape, "Run only the seeds of a cluster, a pair, or a pair with a witness")
-      ->check(CLI::IsMember({"cluster", "pair", "witness"}));
+  CLI::Option* const shape_option =
+      app.add_option("--shape", shape, "Run only the seeds of a cluster, a pair, or a pair with a witness")
+          ->check(CLI::IsMember({"cluster", "pair", "witness"}));
   CLI::Option* const minutes_option =
       app.add_option("--minutes", minutes, "Start no further seed after this many minutes")
           ->check(CLI::PositiveNumber);

@@ -207,8 +207,10 @@ void Pair::OnReply(NodeIndex index, const Request&, const Reply&) {
 
 void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
   const kv::ElectionState& state = nodes_[node]->state();
-  if (has_recovered_ && !have_promises_ended_ && !HasRoughNetwork(plan_) && (!state.is_in_sync || state.epoch.in_sync.size() < 2))
-    findings_->Violated("causes", absl::StrCat(NodeId(node), " goes on without its peer, but not after a fault"));
+  if (has_recovered_ && !have_promises_ended_ && !HasRoughNetwork(plan_) &&
+      (!state.is_in_sync || state.epoch.in_sync.size() < 2))
+    findings_->Violated("causes",
+                        absl::StrCat(NodeId(node), " goes on without its peer, but not after a fault"));
   const kv::Loss loss = state.loss;
   if (loss != kv::Loss::kNone && loss != kv::Loss::kUnknown && !has_lost_disk_)
     findings_->Violated("asks",

@@ -241,14 +241,16 @@ void SlowFlushesAtOne(const Scene& scene) {
   const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
   scene.pair->ExpectSteadyPrimary(scene.other);
   scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs(), slow_ms);
-  scene.SlowFlushes(scene.victim, flush_ms, scene.IsVariant(50) ? scene.plan.FailOverMs() + slow_ms : scene.for_ms);
+  scene.SlowFlushes(scene.victim, flush_ms,
+                    scene.IsVariant(50) ? scene.plan.FailOverMs() + slow_ms : scene.for_ms);
 }
 
 void SlowFlushesAtBoth(const Scene& scene) {
   const uint64_t flush_ms = scene.random->Pick<uint64_t>({300, 700, 1500});
   const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
   scene.pair->ExpectService({scene.victim, scene.other}, scene.plan.FailOverMs(), slow_ms);
-  for (Node* node : {scene.victim, scene.other}) scene.SlowFlushes(node, flush_ms, scene.plan.FailOverMs() + slow_ms);
+  for (Node* node : {scene.victim, scene.other})
+    scene.SlowFlushes(node, flush_ms, scene.plan.FailOverMs() + slow_ms);
 }
 
 // With interval, the node serves as usual until its next flush has stalled.
@@ -327,13 +329,14 @@ void KillPrimaryBy(const Scene& scene, uint64_t limit_ms) {
 }
 
 // The writes have twice the size at which a small backlog gives up on a follower.
-void WriteBurst(const Scene& scene) {
+void WriteBurst(const Scene& scene, bool cannot_wait) {
   for (size_t i = 0; i < 16; ++i) {
     scene.After(3 * i, [=] {
       scene.world->IdleClient()->Take({.at_ms = scene.world->scheduler()->now_ms(),
                                        .node = scene.victim->index(),
                                        .keys = {800 + i},
-                                       .padding_bytes = kSmallWindowBytes});
+                                       .padding_bytes = kSmallWindowBytes,
+                                       .cannot_wait = cannot_wait});
     });
   }
 }
@@ -342,12 +345,14 @@ void WriteBurst(const Scene& scene) {
 template <bool kBreaksLinks>
 void Disturb(const Scene& scene) {
   if (kBreaksLinks) scene.network->Gone(scene.victim->index(), Notice::kNow);
-  if (!kBreaksLinks || scene.random->Percent(40)) WriteBurst(scene);
+  if (!kBreaksLinks || scene.random->Percent(40)) WriteBurst(scene, /*cannot_wait=*/kBreaksLinks);
   const uint64_t within_ms =
       scene.random->Pick<uint64_t>({100, 150, 2500}) + 4 * scene.plan.latency_max_us / 1000;
   scene.pair->Hurry(0, 200);
-  if (scene.IsVariant(30)) return scene.pair->LastsFor(within_ms + 2 * scene.plan.timeout_max_ms);
-  KillPrimaryBy(scene, scene.world->scheduler()->now_ms() + scene.random->Between(1, within_ms));
+  if (!scene.IsVariant(30))
+    return KillPrimaryBy(scene, scene.world->scheduler()->now_ms() + scene.random->Between(1, within_ms));
+  for (const Node* node : {scene.victim, scene.other}) scene.pair->ExpectSteadyPrimary(node);
+  scene.pair->LastsFor(within_ms + 2 * scene.plan.timeout_max_ms);
 }
 
 // Without a witness, both nodes serve within the limit, and keep their roles from then on. With one, a single
@@ -368,8 +373,8 @@ void IsolateNodes(const Scene& scene) {
   scene.CutPair(scene.for_ms);
 }
 
-// After one timeout, a node may learn that it is dropped or deposed. It misses its peer after a second one, and
-// then waits before it serves alone.
+// After one timeout, a node may learn that it is dropped or deposed. It misses its peer after a second one,
+// and then waits before it serves alone.
 void CutOneWayOfPair(const Scene& scene) {
   ExpectServiceInCut(scene, 2 * scene.plan.timeout_max_ms + 1000 + scene.plan.wait_ms);
   scene.NoteCutFor(scene.for_ms);

@@ -146,8 +146,10 @@ struct ClientOperation {
   // the first field.
   std::string fields;
   kv::Value::Kind kind =
-      kv::Value::Kind::kMap;         // Only a transaction can have other kinds than maps and sets.
-  uint64_t padding_bytes = 0;        // Makes the string of a Put longer.
+      kv::Value::Kind::kMap;   // Only a transaction can have other kinds than maps and sets.
+  uint64_t padding_bytes = 0;  // Makes the string of a Put longer.
+  // At a pair, the write ignores a full backlog. It stands for the ledger entries of a large merge.
+  bool cannot_wait = false;
   uint64_t timeout_ms = kTimeoutMs;  // Of each attempt.
 
   static constexpr uint64_t kTimeoutMs = 800;

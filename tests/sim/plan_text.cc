@@ -104,6 +104,7 @@ std::string ToText(const ClientOperation& client_operation) {
   if (client_operation.guard != Guard::kNone) absl::StrAppend(&text, " if=", NameOf(client_operation.guard));
   if (client_operation.if_no_expiry) absl::StrAppend(&text, " if-no-expiry");
   if (client_operation.is_common) absl::StrAppend(&text, " common");
+  if (client_operation.cannot_wait) absl::StrAppend(&text, " cannot-wait");
   if (client_operation.may_renew) absl::StrAppend(&text, " may-renew");
   return client_operation.named ? text + " named" : text;
 }
@@ -165,6 +166,8 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = client_operation.is_common = true;
     } else if (words[i] == "may-renew") {
       is_valid = client_operation.may_renew = client_operation.act == Act::kPut;
+    } else if (words[i] == "cannot-wait") {
+      is_valid = client_operation.cannot_wait = plan->IsPair();
     } else if (words[i] == "named") {
       is_valid = client_operation.named = true;
     } else if (words[i][0] == 'k' && absl::SimpleAtoi(words[i].substr(1), &key)) {
@@ -276,10 +279,14 @@ absl::StatusOr<Plan> FromText(absl::string_view text) {
     ++number;
     const Words words = absl::StrSplit(line.substr(0, line.find('#')), ' ', absl::SkipWhitespace());
     if (words.empty() || ReadSetting(words, &plan)) continue;
-    return absl::InvalidArgumentError(absl::StrCat("line ", number, " of the plan is invalid for the shape ", NameOf(plan.shape), ": ", line, "; see tests/sim/plan_text.h"));
+    return absl::InvalidArgumentError(absl::StrCat("line ", number, " of the plan is invalid for the shape ",
+                                                   NameOf(plan.shape), ": ", line,
+                                                   "; see tests/sim/plan_text.h"));
   }
   if (absl::StrContains(text, "faults_end_ms")) return plan;
-  const auto include = [&](const auto& line) { plan.faults_end_ms = std::max(plan.faults_end_ms, line.at_ms + 1); };
+  const auto include = [&](const auto& line) {
+    plan.faults_end_ms = std::max(plan.faults_end_ms, line.at_ms + 1);
+  };
   std::ranges::for_each(plan.client_operations, include);
   std::ranges::for_each(plan.strikes, include);
   return plan;

@@ -13,12 +13,13 @@
 //   do 200 client=1 node=B write k1 k2
 //   strike 400 kill node=A other=B for=300 amount=2
 //
-// The shape comes first, because it decides which other lines are valid. plan.h explains the settings, the acts
-// and their words, and has the defaults. faults.cc lists the faults of a cluster, and pair_faults.cc those of a
-// pair. Times are in milliseconds. Nothing after faults_end_ms is played; by default, that includes all lines.
+// The shape comes first, because it decides which other lines are valid. plan.h explains the settings, the
+// acts and their words, and has the defaults. faults.cc lists the faults of a cluster, and pair_faults.cc
+// those of a pair. Times are in milliseconds. Nothing after faults_end_ms is played; by default, that
+// includes all lines.
 //
-// The time of a pair's plan begins when the nodes are in sync, and stands still at each "settle" until they are
-// again. Further clients, which are not in the plan, test whether the pair serves.
+// The time of a pair's plan begins when the nodes are in sync, and stands still at each "settle" until they
+// are again. Further clients, which are not in the plan, test whether the pair serves.
 //
 //   shape witness
 //   do 100 client=0 node=A increment k1000 named

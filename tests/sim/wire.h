@@ -46,7 +46,8 @@ struct Request {
   std::optional<ClientOperation> transaction;
   std::vector<std::string> keys;  // The keys to read; empty: a scan of all keys.
   kv::VersionVector session;      // Only for a read. The session of a write is in its proposal.
-  // These three are only for a pair.
+  // These four are only for a pair.
+  bool cannot_wait = false;  // As in ClientOperation.
   bool is_redis = false;     // It uses the Redis protocol, which has no clocks and no sessions.
   uint64_t deadline_us = 0;  // Its client gives up then.
   uint64_t call = 0;         // Names it at the port of its node.

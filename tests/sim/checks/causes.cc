@@ -12,9 +12,9 @@ void DecisionsHaveCauses::OnStarted(NodeIndex node) {
   for (NodeIndex other = 0; other < facts().size(); ++other) contacts_[{node, other}] = {now_ms, now_ms};
 }
 
-void DecisionsHaveCauses::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
-  if (packet.IsAnswer() && std::get<kv::SyncAnswer>(packet.body).refusal == kv::Refusal::kNone)
-    contacts_[{node, packet.from}].arrived_ms = facts().node(node).NodeMs();
+// A node ignores the answers of a member that was removed.
+void DecisionsHaveCauses::OnAnswerTaken(NodeIndex node, NodeIndex from) {
+  if (facts().WasAlwaysMember(from)) contacts_[{node, from}].arrived_ms = facts().node(node).NodeMs();
 }
 
 void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const Contact& contact) {
@@ -27,8 +27,9 @@ void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const C
     Violated(absl::StrCat(decision, " only ", silence_ms, " ms after its answer"));
   const Plan& plan = facts().plan();
   const auto has_struck = [this](const Strike& strike) { return 1000 * strike.at_ms <= facts().now_us(); };
-  const bool is_rough = plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) > 0 ||
-                        4 * (plan.latency_max_us + plan.commit_max_us) >= 1000 * Node::kAbsenceMs;
+  const bool is_rough =
+      plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) > 0 ||
+      4 * (plan.latency_max_us + plan.commit_max_us) >= 1000 * Node::kAbsenceMs;
   if (!plan.IsPair() && !is_rough && std::ranges::none_of(plan.strikes, has_struck))
     Violated(decision + ", although no fault has struck");
 }
@@ -58,7 +59,8 @@ void DecisionsHaveCauses::OnAttempted(NodeIndex node, const kv::Output&, uint64_
 void DecisionsHaveCauses::OnEnd() {
   for (const auto& [nodes, contact] : contacts_) {
     if (contact.is_given_up)
-      Violated(absl::StrCat("node ", NodeId(nodes.first), " never waits for ", NodeId(nodes.second), " again"));
+      Violated(
+          absl::StrCat("node ", NodeId(nodes.first), " never waits for ", NodeId(nodes.second), " again"));
   }
 }
 

@@ -21,7 +21,7 @@ class DecisionsHaveCauses : public Check {
  public:
   DecisionsHaveCauses(const Facts* facts, Findings* findings) : Check("causes", facts, findings) {}
   void OnStarted(NodeIndex node) override;
-  void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
+  void OnAnswerTaken(NodeIndex node, NodeIndex from) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnEnd() override;
   void OnRecovered(NodeIndex) override { OnEnd(); }
@@ -29,8 +29,8 @@ class DecisionsHaveCauses : public Check {
  private:
   // What a process has heard from another node, in its NodeMs.
   struct Contact {
-    uint64_t answered_ms = 0;  // The latest answer that a group has taken, or else the start of the process.
-    uint64_t arrived_ms = 0;   // The latest one that has arrived.
+    uint64_t answered_ms = 0;  // The latest answer of an earlier group, or else the start of the process.
+    uint64_t arrived_ms = 0;   // The same, including the present group.
     bool is_given_up = false;
   };
 

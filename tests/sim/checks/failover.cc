@@ -32,7 +32,8 @@ uint64_t VisibleBytes(const Facts& facts, NodeIndex node, kv::Transaction* trans
     bytes += kBytesForARecord + key.size() + item->value.bytes.size();
     if (!kv::IsCollection(item->value.kind)) continue;
     transaction->Open(key, item->value.kind)->Walk([&](const kv::Collection::Element& element) {
-      const Write::Change* const held = facts.HeldChange(node, kv::EncodeElementKey({key, item->value.kind, element.name()}));
+      const Write::Change* const held =
+          facts.HeldChange(node, kv::EncodeElementKey({key, item->value.kind, element.name()}));
       const kv::Value value = held != nullptr && held->value ? *held->value : element.value();
       bytes += kBytesForARecord + key.size() + element.name().size() + value.bytes.size();
       return true;

@@ -19,8 +19,8 @@ bool MustBeKept(const Write& write) {
   return write.committed && !write.gone;
 }
 
-// Suppose that C has given D up, and has collected a deletion. While D receives the full Sync of C, it loses that
-// key before it gets C's GC watermark. So does a third node that gets D's data meanwhile.
+// Suppose that C has given D up, and has collected a deletion. While D receives the full Sync of C, it loses
+// that key before it gets C's GC watermark. So does a third node that gets D's data meanwhile.
 bool IsDeletedEarly(const Facts& facts, const std::string& key, const Timestamp& version) {
   return facts.WasDroppedEarly(key) && facts.IsCollected(key, version);
 }
