@@ -110,6 +110,7 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
   const std::string key(kv::OwnerOf(stored_key));
   const bool is_system = kv::IsSystemKey(key);
   if (!is_system) node.merged_keys.insert(key);
+  node.merged.Raise(version.timestamp.origin, version.timestamp.counter);
   if (version.arrival.way != kv::Arrival::Way::kWritten) node.received_keys.insert(key);
   Versions& versions = node.keys[key];
   if (held && !is_system && stored_key == key && versions.contains(key)) {
@@ -300,13 +301,16 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
     node.merged_keys.insert(key);
   }
   if (std::exchange(node.unwritten_entries, 0) > 0) {
-    for (const std::string& key : node.merged_keys) oracle_->NoteDropped(PendingEntries{key, received, {}});
+    node.merged.RaiseAll(received);
+    for (const std::string& key : node.merged_keys)
+      oracle_->NoteDropped(PendingEntries{key, node.merged, {}});
   }
   for (const auto& [key, version] : std::exchange(node.rivals, {})) {
     if (version.IsExpired(unix_ms)) oracle_->NoteExpiredRival(key, kv::RaisedBy(version, {}), unix_ms);
   }
   node.events.clear();
   node.merged_keys.clear();
+  node.merged = {};
   node.received_keys.clear();
 }
 

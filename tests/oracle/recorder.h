@@ -71,6 +71,7 @@ class Recorder {
     // The rest describes the present group.
     std::map<std::pair<Timestamp, std::string>, Event> events;
     std::set<std::string> merged_keys;
+    kv::VersionVector merged;  // The versions of that group. Its node covers those of a catch-up only later.
     std::set<std::string> received_keys;
     std::vector<kv::KeyedVersion> rivals;  // With an expiry. Each has met a concurrent version of its key.
     int64_t unwritten_entries = 0;         // The ledger counts them as dropped, but has deleted no record.

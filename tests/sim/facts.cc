@@ -153,7 +153,9 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
   for (auto it = of_key->second.upper_bound(version); it != of_key->second.end(); ++it) {
     if (node && !this->node(*node).replica().state().gc_watermark.Covers(*it)) continue;
     const Write* const deletion = Find(*it);
-    if (deletion == nullptr || deletion->number <= write->number || Outlives(version, key, *it)) continue;
+    if (deletion == nullptr || deletion->number <= write->number) continue;
+    // A write that has outlived one version comes back to all nodes, also to those that have deleted it.
+    if (OutlivesAny(version, key)) continue;
     // A node that has given up its peers may have had the only copy of the deletion.
     const auto has_taken_it = [&](const history::DiskLoss& loss) {
       return loss.at_us >= deletion->at_us && !loss.kept.Covers(*it);

@@ -20,6 +20,7 @@ void Port::Accept(Request request, Send send, bool is_passed_on) {
 void Port::Hold(const Request& request, Reply reply, const kv::KeySet& keys) {
   const auto it = calls_.find(request.call);
   if (it == calls_.end()) return;
+  it->second.request.proposal.id = request.proposal.id;
   it->second.reply = std::move(reply);
   it->second.commit_number = node_->published_->CommitNumberFor(keys);
   it->second.flush = request.is_redis || !request.IsWrite() ? 0 : node_->node_->pipeline().awaited();

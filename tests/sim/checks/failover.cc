@@ -51,8 +51,11 @@ bool CountsOrDecides(const kv::Operation& operation) {
 
 // Only the answer to a single increment has a sum.
 std::string ResultText(const kv::Proposal& proposal, const kv::WriteResult& result) {
-  const bool has_sum = proposal.operations.size() == 1 && !proposal.operations[0].Is<kv::action::Expire>() &&
-                       CommandOf(proposal.operations[0]).map.fields.size() <= 1;
+  const model::Command first =
+      proposal.operations.empty() ? model::Command() : CommandOf(proposal.operations[0]);
+  const bool is_of_field = first.map.fields.size() == 1 && first.map.fields[0].delta;
+  const bool has_sum =
+      proposal.operations.size() == 1 && (first.verb == model::Verb::kIncrement || is_of_field);
   return absl::StrCat("version ", ToString(result.version), ", sum ", has_sum ? result.sum.value_or(0) : 0,
                       ", found ", result.found ? 1 : 0, ", added ", result.added, ", removed ",
                       result.removed);
@@ -181,15 +184,29 @@ void RetriesRunOnce::OnProposed(NodeIndex, const kv::Proposal& proposal, const k
   first.is_reused |= first.fingerprint != named.fingerprint;
 }
 
+// An attempt can fail its condition before a retry takes effect, and its reply can still leave later.
+void RetriesRunOnce::OnCommitted(NodeIndex node, const kv::Output&) {
+  for (const Facts::Declined& declined : facts().declined()) {
+    const auto it = named_.find(declined.proposal.request_id);
+    if (it != named_.end() && (it->second.write == nullptr || it->second.write->gone))
+      it->second.earlier_attempts.insert({node, declined.proposal.id});
+  }
+  for (const Timestamp& version : facts().IssuedBy(node)) {
+    const Write* const write = facts().Find(version);
+    if (const auto it = named_.find(write->request_id); it != named_.end()) it->second.write = write;
+  }
+}
+
 bool RetriesRunOnce::RunsOnce(const Named& named) const {
   if (named.is_reused) return false;
   return facts().KeepsPromises() ||
          (named.counts_or_decides && !facts().plan().HasWitness() && !facts().AnyDiskLost());
 }
 
-void RetriesRunOnce::OnReply(NodeIndex, const Request& request, const Reply& reply) {
+void RetriesRunOnce::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
   const auto it = named_.find(request.proposal.request_id);
   if (it == named_.end() || !RunsOnce(it->second)) return;
+  if (it->second.earlier_attempts.erase({node, request.proposal.id}) > 0) return;
   std::string& first = it->second.result;
   if (!reply.status.ok() && ErrorReason(reply.status) != reasons::kConditionFailed) return;
   Compared();

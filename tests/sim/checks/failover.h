@@ -6,6 +6,7 @@
 #include <map>
 #include <set>
 #include <string>
+#include <utility>
 
 #include "tests/sim/check.h"
 
@@ -63,6 +64,7 @@ class RetriesRunOnce : public Check {
  public:
   RetriesRunOnce(const Facts* facts, Findings* findings) : Check("once", facts, findings) {}
   void OnProposed(NodeIndex node, const kv::Proposal& proposal, const kv::VersionVector&) override;
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnEnd() override;
 
@@ -72,6 +74,8 @@ class RetriesRunOnce : public Check {
     bool counts_or_decides = false;
     bool is_reused = false;   // For another write.
     std::string result = {};  // The first one with an effect that has left a node.
+    const Write* write = nullptr;
+    std::set<std::pair<NodeIndex, kv::ProposalId>> earlier_attempts = {};  // Than that write.
   };
 
   bool RunsOnce(const Named& named) const;

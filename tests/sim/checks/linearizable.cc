@@ -46,9 +46,10 @@ RepliesAreLinearizable::Execution RepliesAreLinearizable::Begin(NodeIndex node, 
   return execution;
 }
 
-// The Syncs of a group can leave before its commit, so the other node may already act on its writes.
+// The Syncs for an in-sync replica can leave before their commit, so that node may already act on the writes.
 size_t RepliesAreLinearizable::Append(Execution execution) {
-  if (std::optional<Pending>& other = pending_[1 - execution.node]) Place(&*other);
+  std::optional<Pending>& other = pending_[1 - execution.node];
+  if (other && facts().node(1 - execution.node).state().epoch.in_sync.size() == 2) Place(&*other);
   executions_.push_back(std::move(execution));
   return executions_.size() - 1;
 }

@@ -59,10 +59,12 @@ void NothingVanishes::OnReply(NodeIndex, const Request&, const Reply& reply) {
 std::set<std::string> NothingVanishes::Exemptions() const {
   if (facts().KeepsPromises()) return {};
   std::set<std::string> exemptions = oracle::Oracle::Exemptions();
-  const std::vector<const char*> of_other_shape = facts().plan().IsPair()
-                                                      ? std::vector{"silent-damage", "removed-in-transit"}
-                                                      : std::vector{"deleted-renewal", "group-element"};
-  for (const char* const name : of_other_shape) exemptions.erase(name);
+  if (facts().plan().IsPair()) {
+    exemptions.erase("silent-damage");
+  } else {
+    exemptions.erase("deleted-renewal");
+    exemptions.erase("group-element");
+  }
   exemptions.erase(facts().plan().without);
   return exemptions;
 }

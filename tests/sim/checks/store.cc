@@ -151,6 +151,8 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
     Compared();
     // If a disk has lost a version without a trace, its node's full Sync reports the version as deleted.
     if (removed.was_collected || facts().IsRotten(removed.key) || facts().IsUndone(removed.version)) continue;
+    // Only the model can tell whether a header has ended an element.
+    if (!removed.is_tombstone && kv::IsElementKey(removed.key) && facts().HasOrphan(removed.key)) continue;
     if (!removed.is_tombstone) {
       Violated(absl::StrCat("node ", NodeId(node), " removes ", ToString(removed.version), " of ",
                             removed.key, ", although no node has collected a deletion of it"));
