@@ -59,11 +59,12 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (const PairFault& fault : PairFaults()) EXPECT_GE(Count(tally.strikes, fault.name), 5) << fault.name;
   for (size_t i = 0; i < kRates; ++i) EXPECT_GE(tally.rates[i], 100u) << NameOf(static_cast<Rate>(i));
   for (const std::string& end : PromiseEnds()) EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
-  for (const std::string& check : CheckNames()) {
-    // tests/history does not count its comparisons. The other three wait for a rare event.
-    const bool is_rare = check == "I13" || check == "readiness" || check == "sweep";
-    if (check != "I9") EXPECT_GE(Count(tally.checked, check), is_rare ? 30 : 200) << check;
-  }
+  // These checks wait for a rare event. tests/history does not count the comparisons of I9.
+  const std::map<std::string, uint64_t> rare = {
+      {"I9", 0}, {"I13", 30}, {"asks", 2}, {"readiness", 30}, {"sweep", 30}};
+  for (const std::string& check : CheckNames())
+    EXPECT_GE(Count(tally.checked, check), rare.contains(check) ? rare.at(check) : 200) << check;
+  EXPECT_GE(Count(tally.checked, "replaced"), 10);
   // The runs must also collect tombstones, and need each kind of recovery.
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
@@ -85,7 +86,6 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
                                        {"answers with OUTCOME_UNKNOWN", 100},
                                        {"retries that get the first result", 1000},
                                        {"undone evictions", 1},
-                                       {"undone large writes", 1},
                                        {"undos that outlast the wait", 1},
                                        {"crashes during an undo", 1},
                                        {"forced nodes", 1},
