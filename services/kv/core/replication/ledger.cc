@@ -247,14 +247,24 @@ std::optional<EndedWrites> Ledger::FindEnd(const EndingElement& ending) const {
   const ElementState state = ElementStateOf(ending.version);
   const std::vector<Timestamp> writes = state.Writes();
   if (writes.empty()) return std::nullopt;
+  // Suppose that two Deletes have each ended an increment of one field. The entry for the earlier Delete has
+  // both increments, so the end that found the most live writes counts.
+  std::optional<EndedWrites> earliest;
+  int most_live = 0;
   for (const absl::string_view found : EndedWritesAfter(element.key, absl::c_min_element(writes)->counter)) {
     const std::string stored_key(found);
     const Version* const record = table_->Find(stored_key).value_or(nullptr);
     if (record == nullptr) continue;
     absl::StatusOr<EndedWrites> ended = ReadEndedWrites(stored_key, *record);
-    if (ended.ok() && ended->key == element.key && ended->kind == element.kind && ended->Includes(state))
-      return *std::move(ended);
+    if (!ended.ok() || ended->key != element.key || ended->kind != element.kind || !ended->Includes(state))
+      continue;
+    const int live = absl::c_count_if(writes, [&](const auto& write) { return ended->before.IsLive(write); });
+    if (live <= most_live) continue;
+    earliest = *std::move(ended);
+    most_live = live;
+    if (std::cmp_equal(live, writes.size())) break;
   }
+  if (earliest) return earliest;
   const Version* const header = table_->Find(std::string(element.key)).value_or(nullptr);
   if (header == nullptr) return std::nullopt;
   const Amendments amendments = AmendmentsOf(*header);
