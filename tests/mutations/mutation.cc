@@ -338,6 +338,8 @@ constexpr Description kAll[] = {
      "A primary removes the elements that an unconfirmed write has ended."},
     {Mutation::kReadersUnshared, Part::kStore, "readers-unshared",
      "The scripts of readers may take all the time."},
+    {Mutation::kReplicaNotAwaited, Part::kStore, "replica-not-awaited",
+     "A primary acknowledges a write that its replica lacks."},
 };
 
 }  // namespace

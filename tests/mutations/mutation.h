@@ -192,6 +192,7 @@ enum class Mutation {
   kUndoesTooMuch,
   kSweepsUnconfirmed,
   kReadersUnshared,
+  kReplicaNotAwaited,
 };
 
 namespace mutation {

@@ -197,6 +197,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"undoes-too-much", {"undo", "repair"}, kWitness},
       {"sweeps-unconfirmed", {"sweep"}, kWitness},
       {"readers-unshared", {"share"}, kPair},
+      {"replica-not-awaited", {"complete"}, kWitness, "primary_is_lost_in_a_cut.plan"},
   };
   return table;
 }

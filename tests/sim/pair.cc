@@ -102,6 +102,7 @@ bool Pair::AwaitRecovery() {
       has_recovered_ = true;
       limit_.reset();
       lossy_nodes_.clear();
+      lone_servers_.clear();
       if (HasRoughNetwork(plan_) && !plan_.HasWitness()) EndPromises(PromiseEnd::kSecondFault);
       // After overlapping faults, the merge of a cut can still be under way.
       if (!have_promises_ended_ || is_alone_) world_->observer()->OnRecovered(primary->index());
@@ -166,14 +167,15 @@ void Pair::OnStopped(NodeIndex node, Loss loss, size_t) {
     NoteDiskLoss(node);
 }
 
-// After a single fault at one node, the other node has all writes. Otherwise a write is also lost if a node
-// has only a part of it. So is a claim, if only the lost disk knew that it has doomed the peer's unconfirmed
-// writes.
+// After a single fault at one node, the other node has all writes. It also has all shown writes, unless the
+// lossy node was allowed to serve alone. A write is also lost if a node has only a part of it. So is a claim,
+// if only the lost disk knew that it has doomed the peer's unconfirmed writes.
 void Pair::NoteDiskLoss(NodeIndex lossy) {
   has_lost_disk_ = true;
   lossy_nodes_.insert(lossy);
   if (is_alone_ && lossy_nodes_.size() == 1) return;
-  kv::VersionVector needed = shown_;
+  const bool may_lose_shown_write = lossy_nodes_.size() > 1 || lone_servers_.contains(lossy);
+  kv::VersionVector needed = may_lose_shown_write ? shown_ : kv::VersionVector();
   kv::VersionVector kept;
   bool has_claim = false;
   bool has_undo_log = false;
@@ -195,6 +197,7 @@ void Pair::OnReply(NodeIndex index, const Request&, const Reply&) {
   const Node& node = *nodes_[index];
   if (needs_operator_)
     findings_->Violated("asks", absl::StrCat(NodeId(index), " serves without the writes of an emptied disk"));
+  if (world_->facts()->MayServeAlone(index)) lone_servers_.insert(index);
   shown_claims_ = std::max(shown_claims_, node.state().claims);
   const uint64_t confirmed = node.failover().clearance().confirmed;
   for (const auto& [origin, counter] : node.committed_writes()) {

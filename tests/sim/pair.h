@@ -117,9 +117,10 @@ class Pair : public Observer {
   std::array<std::optional<uint64_t>, 2> steady_tenures_;  // By node: the one that it must keep.
   std::array<std::unique_ptr<Disk>, 2> old_disks_;         // Null once a disk is lost.
   bool has_lost_disk_ = false;
-  bool needs_operator_ = false;  // The witness can tell that acknowledged writes are lost.
-  kv::VersionVector shown_;      // The writes on which replies may have depended.
-  uint64_t shown_claims_ = 0;    // The same for ElectionState::claims.
+  bool needs_operator_ = false;       // The witness can tell that acknowledged writes are lost.
+  std::set<NodeIndex> lone_servers_;  // Have replied since the last recovery while they could serve alone.
+  kv::VersionVector shown_;           // The writes on which replies may have depended.
+  uint64_t shown_claims_ = 0;         // The same for ElectionState::claims.
 };
 
 }  // namespace lamppost::sim

@@ -114,7 +114,12 @@ const char* LedgerIsCorrect::FlawOfKeyEntry(const kv::Conflict& conflict) const 
     for (const Write* won : VersionsOf(conflict.key, conflict.winner)) {
       const model::Header& winner = won->Find(conflict.key)->state->header;
       flaw = "the two versions merge without a loss";
-      if (winner.Replaces(loser) || loser.Replaces(winner)) continue;
+      // Suppose that a node writes in the middle of a full Sync, whose source has collected a tombstone. The
+      // model continues from that tombstone, but the node has never seen the Delete.
+      const bool has_seen_loser =
+          conflict.loser.value ||
+          won->Find(conflict.key)->causal_context.Includes(won->timestamp.counter, lost->timestamp);
+      if ((winner.Replaces(loser) && has_seen_loser) || loser.Replaces(winner)) continue;
       const model::Header joined = model::Header::Join(loser, winner, conflict.found_unix_ms);
       const auto is_lost = [&](const Edit* edit) { return loser.Shows(edit) && !joined.Shows(edit); };
       const bool loses_base =
