@@ -1,11 +1,9 @@
 #include "clients/cli/run.h"
 
-#include <algorithm>
 #include <map>
 #include <string>
 #include <string_view>
 
-#include "absl/time/clock.h"
 #include "clients/cli/arguments/arguments.h"
 #include "clients/cli/arguments/host_defaults.h"
 #include "clients/cli/bulk/commands.h"
@@ -46,6 +44,7 @@ int RunVerb(Context* context) {
                                             {Verb::kExport, RunExport},
                                             {Verb::kRescue, RunRescue},
                                             {Verb::kSetup, RunSetup},
+                                            {Verb::kRestore, RunRestore},
                                             {Verb::kMember, RunMember},
                                             {Verb::kHandOver, RunHandOver},
                                             {Verb::kWatch, RunWatch},
@@ -77,27 +76,10 @@ std::string WithoutPasswords(std::string text) {
   return text;
 }
 
-// Suppose that `health --wait` starts together with the node of its host. The command can log in only after
-// the node has created its files, so a part of the wait is for them.
-ParsedArguments ParseWithHostDefaults(int argc, const char* const* argv, const std::string& settings_path) {
-  constexpr int64_t kPollMs = 200;
-  for (int64_t waited_ms = 0;; waited_ms += kPollMs) {
-    const HostDefaults defaults = ReadHostDefaults(settings_path);
-    ParsedArguments parsed = ParseArguments(argc, argv, defaults);
-    if (!parsed.arguments) return parsed;
-    Arguments& arguments = *parsed.arguments;
-    arguments.wait_ms = std::max<int64_t>(arguments.wait_ms - waited_ms, 0);
-    const bool asks_own_node =
-        std::ranges::equal(arguments.nodes, defaults.nodes, {}, &Address::HostPort, &Address::HostPort);
-    if (arguments.wait_ms == 0 || !defaults.awaits_node || !asks_own_node) return parsed;
-    absl::SleepFor(absl::Milliseconds(kPollMs));
-  }
-}
-
 }  // namespace
 
 int Run(int argc, const char* const* argv, const Io& io, const std::string& host_settings_path) {
-  const ParsedArguments parsed = ParseWithHostDefaults(argc, argv, host_settings_path);
+  const ParsedArguments parsed = ParseArguments(argc, argv, ReadHostDefaults(host_settings_path));
   *io.out << parsed.output << std::flush;
   *io.err << WithoutPasswords(parsed.error) << std::flush;
   if (!parsed.arguments) return parsed.exit_code;

@@ -243,8 +243,8 @@ Mappings:
           security=(SECRET_FILE=/etc/lamppost/secret ACCESS_FILE=/etc/lamppost/access)
           [ "$ROLE" = kv ] || return 0
           # The defaults of root's lamppost command.
-          printf 'LAMPPOST_%s\n' "NODE=https://127.0.0.1:$PORT" "TLS_CA=/run/lamppost/kv-$NODE_ID/tls/ca.crt" \
-            "TOKEN_FILE=/run/lamppost/kv-$NODE_ID/tls/admin.token" >/etc/lamppost/client.env
+          printf 'LAMPPOST_%s\n' "NODE=https://127.0.0.1:$PORT" "TLS_CA=/run/lamppost/keys-$NODE_ID/tls/ca.crt" \
+            "TOKEN_FILE=/run/lamppost/keys-$NODE_ID/tls/admin.token" >/etc/lamppost/client.env
         }
 
         start_kv() {

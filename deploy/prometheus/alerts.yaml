@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a damaged store, whose writes may need lamppost rescue"
       - alert: LamppostBackupMissing
-        expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600
+        expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600 or lamppost_kv_last_backup_failed == 1
         for: 1h
         labels:
           severity: warning

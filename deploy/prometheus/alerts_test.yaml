@@ -302,6 +302,17 @@ tests:
             exp_annotations: {summary: "the daily backup of a:1 has failed or has not run"}
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "b:1"}
             exp_annotations: {summary: "the daily backup of b:1 has failed or has not run"}
+  - name: LamppostBackupMissing fires if a new backup has not left the host
+    interval: 5m
+    input_series:
+      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="a:1"}', values: "60x20"}
+      - {series: 'lamppost_kv_last_backup_failed{job="lamppost-kv", instance="a:1"}', values: "1x20"}
+    alert_rule_test:
+      - eval_time: 1h10m
+        alertname: LamppostBackupMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "the daily backup of a:1 has failed or has not run"}
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
@@ -77,6 +78,15 @@ bool Roles::May(Right right) const {
 
 bool Roles::MayCall(absl::string_view method) const {
   return admin_ || methods_.count(kAnyMethod) > 0 || methods_.count(method) > 0;
+}
+
+std::string Roles::Text() const {
+  if (admin_) return "admin";
+  std::vector<std::string> words;
+  if (read_) words.push_back("read");
+  if (write_) words.push_back("write");
+  for (const std::string& method : methods_) words.push_back("call:" + method);
+  return absl::StrJoin(words, ",");
 }
 
 absl::string_view NameOf(Right right) {
@@ -163,6 +173,12 @@ absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>&
 }
 
 }  // namespace
+
+std::string AccessList::User::Text() const {
+  std::set<std::string> hashes;
+  for (const TokenHash& token : tokens) hashes.insert(" " + token.Text());
+  return absl::StrCat(name, " ", roles.Text(), absl::StrJoin(hashes, ""));
+}
 
 absl::StatusOr<AccessList> AccessList::Parse(absl::string_view text) {
   if (text.size() > kAccessFileBytesMax)

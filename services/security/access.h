@@ -48,6 +48,8 @@ class Roles {
   // The role admin includes all rights. The role write does not include reading.
   bool May(Right right) const;
   bool MayCall(absl::string_view method) const;
+  // The reverse of Parse. Equal rights have equal texts.
+  std::string Text() const;
 
  private:
   bool read_ = false;
@@ -90,6 +92,9 @@ class AccessList {
     std::string name;
     Roles roles;
     std::vector<TokenHash> tokens;  // At most two.
+
+    // Returns the user's line of an access file, without a newline. Equal users have equal lines.
+    std::string Text() const;
   };
 
   // INVALID_ARGUMENT (BAD_ACCESS_FILE): the message names the line and the error, and contains no token.
@@ -100,6 +105,7 @@ class AccessList {
   // As FindByName. Always compares with the tokens of all users, so that the duration reveals nothing.
   const User* FindByToken(absl::string_view token) const;
   size_t size() const { return users_.size(); }
+  const std::map<std::string, User, std::less<>>& users() const { return users_; }
 
  private:
   std::map<std::string, User, std::less<>> users_;
@@ -132,6 +138,8 @@ class Policy {
   absl::StatusOr<Caller> Identify(const Credentials& credentials, absl::Time now) const;
   // For the owner of a certificate that another node has verified. PERMISSION_DENIED (USER_UNKNOWN).
   absl::StatusOr<Roles> RolesOf(const Identity& identity) const;
+
+  const std::optional<AccessList>& access() const { return access_; }
 
  private:
   absl::StatusOr<Caller> ByToken(absl::string_view token) const;

@@ -70,6 +70,7 @@ class Gate {
   void SetOwnCertificateExpired(bool has_expired);
   // Applies to future calls, and to running streams at their next check.
   void Replace(std::shared_ptr<const Policy> policy);
+  std::shared_ptr<const Policy> policy() const;
   // Changes whenever running streams need another check. Above 0.
   uint64_t policy_number() const { return policy_number_.load(std::memory_order_acquire); }
 
@@ -101,7 +102,6 @@ class Gate {
   absl::Status CheckOwnCertificate() const;
 
  private:
-  std::shared_ptr<const Policy> policy() const;
   Credentials CredentialsOf(const Context& context) const;
   // The sender of a call, and the client on whose behalf it calls, which is usually the same.
   absl::StatusOr<Caller> IdentifySender(const Context& context);

@@ -164,7 +164,7 @@ class Host:
         return done.stdout
 
     def converse(self, script, prompt, answer, limit_s=120):
-        """As run, but in a terminal, where the answer is typed after the prompt. Returns all that it shows."""
+        """As run, but in a terminal, where the answer is typed after each prompt. Returns all that it shows."""
         terminal, device = os.openpty()
         shown, end = b"", time.monotonic() + limit_s
         with subprocess.Popen(self._shell(script), stdin=device, stdout=device, stderr=device) as process:

@@ -1,6 +1,5 @@
-"""Runs the procedures of docs/operations.md, and the restore of docs/two-hosts.md, on three hosts."""
+"""Runs the procedures of docs/operations.md on three hosts."""
 
-import re
 import unittest
 
 from cluster import NAMES, ClusterTestCase
@@ -9,8 +8,7 @@ from procedures import blocks_of, perform
 
 class OperationsTest(ClusterTestCase):
     def test_backup_restores_the_whole_cluster(self):
-        restore = re.sub(r"# at B\n[^#]*", lambda at_b: at_b[0] + at_b[0].replace("B", "C"),
-                         "".join(blocks_of("two-hosts", "Restore a backup")))
+        restore = "".join(blocks_of("operations", "Return all nodes to a backup by hand"))
         self.cluster.put("B", "kept", "before", "--replicas", "3")
         self.cluster.host("A").run("systemctl start lamppost-backup")
         self.cluster.put("B", "kept", "after", "--replicas", "3")

@@ -165,7 +165,7 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.ask("cat /proc/[0-9]*/comm | grep lamppost").strip(), "")
         self.host.run("test -d /var/lib/lamppost/kv-A && test -s /etc/lamppost/kv-A.env")
         self.install()
-        self.host.run("systemctl start lamppost-kv@A")
+        self.host.run("lamppost health --wait 1m && systemctl is-active lamppost-backup.timer")
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
         self.host.run("dpkg --purge lamppost")
         self.host.run("test ! -e /var/lib/lamppost && test ! -e /etc/lamppost")
@@ -185,13 +185,15 @@ class PackageTest(unittest.TestCase):
 
         for settings, reason in [
             ("LAMPPOST_BACKUP_KEEP=2\nLAMPPOST_NODE=127.0.0.1:8009\n", "cannot connect"),
-            ("LAMPPOST_BACKUP_KEEP=0\n", "must be 1 or more"),
+            ("LAMPPOST_BACKUP_KEEP=0\n", "--keep"),
         ]:
             self.host.write("/etc/lamppost/backup.env", settings)
             self.host.ask("systemctl reset-failed; systemctl start lamppost-backup")
             self.assertIn("lamppost-backup.service", self.host.run("systemctl --failed"))
             hosts.wait_for("the reason in the log", lambda: reason in self.host.run("journalctl -u lamppost-backup"))
-            self.assertEqual(self.backups(), [foreign] + old)
+            self.assertEqual(self.backups(), [foreign, *old, "FAILED"])
+            self.assertIn("the latest backup of A has failed", self.host.ask("lamppost health"))
+            self.host.run(f"rm {BACKUPS}/FAILED")
 
         self.host.write("/etc/lamppost/backup.env", "LAMPPOST_BACKUP_KEEP=2\n")
         self.host.run("systemctl start lamppost-backup")

@@ -4,7 +4,7 @@ import os
 import re
 
 # The example addresses in the pages.
-ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3", "W": "10.0.0.3"}
+ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3", "W": "10.0.0.3", "the new A": "10.0.0.4"}
 
 
 def blocks_of(page, section):
@@ -34,18 +34,23 @@ def perform(cluster, block, nodes="ABC", witness=""):
 
     Returns their output. `cluster.host(node)` is the host of each of the nodes. `witness` names a further host, which
     "each host" does not include. If an earlier `lamppost setup` of the block has printed a command, that command gets
-    its secret typed in. A variable that the lines have not set is an error, because the reader's shell lacks it, too.
+    its secret typed in, and a question gets the answer yes. "the new A" is a further host, too. A variable that the
+    lines have not set is an error, because the reader's shell lacks it, too.
     """
-    parts = re.split(r"(?m)^# at (.+)\n", with_addresses(cluster, block, nodes + witness))
+    named = [*nodes, *witness, *(["the new A"] if "# at the new A" in block else [])]
+    parts = re.split(r"(?m)^# at (.+)\n", with_addresses(cluster, block, named))
     assert parts[0] == "", parts[0]
     output = ""
     for place, lines in zip(parts[1::2], parts[2::2]):
         for node in nodes if place == "each host" else re.split(", | and ", place):
             script = f"set -eu\n{lines}"
+            if re.search(r"(?m)^lamppost (restore|setup .*--(replace|restore))", lines):
+                output += cluster.host(node).converse(script, "Type yes to go on: ", "yes")
+                continue
             if "--join" not in lines:
                 output += cluster.host(node).run(script)
                 continue
-            command, secret = invitations_in(output)[node]
+            command, secret = invitations_in(output)[node[-1]]
             assert command in lines.splitlines(), (command, lines)
             shown = cluster.host(node).converse(script, "(it stays hidden): ", secret)
             assert secret not in shown, shown

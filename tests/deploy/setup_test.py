@@ -55,7 +55,7 @@ class ProtectedPairTest(SetupTestCase):
             address = self.pair.host(node).address
             self.at("A", f"! lamppost --node http://{address}:8000 scan")
             self.assertIn("UNAUTHENTICATED", self.at(node, "LAMPPOST_TOKEN=guess lamppost scan || true"))
-        self.assertIn("NOAUTH", self.at("W", "redis-cli -h 10.0.0.1 PING"))
+        self.assertIn("DENIED", self.at("W", "redis-cli -h 10.0.0.1 PING"))
 
     def test_root_needs_no_options_and_grpcurl_one_line(self):
         self.pair.host("A").copy_in(os.environ["GRPCURL"], "/usr/bin/grpcurl")
@@ -63,7 +63,9 @@ class ProtectedPairTest(SetupTestCase):
         self.assertEqual(self.at("B", "lamppost get x; lamppost --node https://10.0.0.1:8000 get x"), "10\n10\n")
 
     def test_health_waits_for_the_first_start_since_the_boot(self):
-        self.at("B", "systemctl stop lamppost-kv@B && rm -r /run/lamppost/kv-B")
+        self.at("B", "systemctl stop lamppost-kv@B && rm -r /run/lamppost/keys-B")
+        for command in "health", "status":
+            hosts.wait_for("A's verdict", lambda: "B is down or cut off; A serves" in self.at("B", f"! lamppost {command}"))
         start = "sleep 2 && systemctl start --no-block lamppost-kv@B"
         self.assertRegex(self.at("B", f"({start}) & lamppost health --wait 100s"), PROTECTED)
 
@@ -103,7 +105,8 @@ class ProtectedPairTest(SetupTestCase):
         secret = self.secret.split(".")[0]
         self.assertEqual(self.at("B", "cat /etc/lamppost/secret"), secret + "\n")
         self.assertNotIn(secret, self.at("W", "cat /etc/lamppost/*"))
-        files = "/etc/lamppost/secret /etc/lamppost/access /run/lamppost/kv-A/tls/{admin.token,server.pem}"
+        files = "/etc/lamppost/secret /etc/lamppost/access /run/lamppost/keys-A/tls/{admin.token,server.pem}"
+        self.assertEqual(self.at("A", "ls -A /run/lamppost/kv-A"), "")  # Applications mount it for the socket.
         for user in "lamppost-rpc", "www-data -g lamppost":
             self.assertEqual(self.at("A", f"! runuser -u {user} -- cat {files}").count("Permission denied"), 4)
         for node in "ABW":
@@ -131,11 +134,12 @@ class ProtectedPairTest(SetupTestCase):
         pair.await_reply("B", "SET meanwhile 2", "OK")
         self.at("A", "dpkg -i lamppost_*.deb")
         self.assert_refused("A", SETUP, "a server already runs at .* prints the command for this host")
-        self.assertRegex(pair.follow("Replace a host"), PROTECTED)
+        (block,) = blocks_of("two-hosts", "Replace a host")
+        block = block.replace("=10.0.0.4", "").replace("10.0.0.4", "10.0.0.1").replace("the new A", "A")
+        self.assertRegex(pair.perform(block), PROTECTED)
 
         pair.replace("W")
-        (block,) = blocks_of("two-hosts", "Replace a host")
-        self.assertRegex(pair.perform(block.replace("# at A", "# at W")), PROTECTED)
+        self.assertRegex(pair.perform(block.replace("# at A", "# at W").replace("replace A", "replace W")), PROTECTED)
         hosts.wait_for("the new witness's record", lambda: "A/" in self.at("W", "lamppost scan"))
         pair.await_safety()
         pair.host("B").power_off()
@@ -197,9 +201,7 @@ class FreshHostsTest(SetupTestCase):
         invitations = invitations_in(self.at("A", SETUP))
         (command, secret), (_, witness_secret) = invitations["B"], invitations["W"]
         self.at("B", f"echo {secret} | {command}")
-        self.assert_refused("W", f"echo {witness_secret} | {command}", "another secret.*To share a witness")
-        line = self.at("A", "lamppost secret witness /etc/lamppost/secret").strip()
-        self.at("W", f"echo {line} >>/etc/lamppost/secret")
+        self.assertIn("also keeps the secret of another pair", self.at("W", f"echo {witness_secret} | {command}"))
         self.pair.await_safety()
         self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
 
@@ -220,8 +222,7 @@ class FreshHostsTest(SetupTestCase):
         output = perform(self.pair, block)
         self.assertIn("Served and safe: A, B and C", output)
         token, authority = re.search(r"(lpt_.+)\n.*\n  (.+)", output).groups()
-        self.at("A", f"{authority} >/root/ca.crt")
-        application = f"LAMPPOST_TOKEN={token} lamppost --tls-ca /root/ca.crt --node https://10.0.0.3:8000"
+        application = f"LAMPPOST_TOKEN={token} lamppost --tls-ca {authority} --node https://10.0.0.3:8000"
         self.at("A", f"{application} put x 10 --replicas 3 && ! {application} snapshot save /root/all")
         self.assertEqual(self.at("B", "lamppost get x; ss -Hltn sport = 6379"), "10\n")
 

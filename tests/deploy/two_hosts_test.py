@@ -27,10 +27,10 @@ def without_witness(block):
 class TwoHosts:
     """Fresh hosts with the package in their working directory. The third one, if there is one, is both W and C."""
 
-    def __init__(self, count, add_cleanup):
+    def __init__(self, count, add_cleanup, further_names=()):
         try:
             hosts.check_usable()
-            self.hosts = hosts.Hosts(list(NAMES.values())[:count], CACHE).__enter__()
+            self.hosts = hosts.Hosts([*list(NAMES.values())[:count], *further_names], CACHE).__enter__()
         except hosts.Unusable as reason:
             raise unittest.SkipTest(str(reason))
         add_cleanup(self.hosts.__exit__, None, None, None)
@@ -132,9 +132,9 @@ class TwoHostsTest(unittest.TestCase):
 
     def test_no_port_serves_a_client_without_a_token(self):
         host, address = self.pair.host("B"), self.pair.host("A").address
-        for target in ["localhost", address]:
+        for target in ["localhost", f"{address} --tls --cacert /etc/lamppost/ca.crt"]:
             self.assertIn("NOAUTH", host.ask(f"redis-cli -h {target} GET session:1"))
-        refused = host.ask(f"lamppost --node {address}:8000 --tls-ca /run/lamppost/kv-B/tls/ca.crt get session:1 2>&1")
+        refused = host.ask(f"lamppost --node {address}:8000 --tls-ca /etc/lamppost/ca.crt get session:1 2>&1")
         self.assertIn("UNAUTHENTICATED", refused)
 
     def test_writes_survive_the_loss_of_either_host(self):

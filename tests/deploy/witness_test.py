@@ -57,7 +57,7 @@ class WitnessTest(unittest.TestCase):
     def test_secret_is_replaced_without_a_restart_or_a_lost_write(self):
         pair = self.pair
         create, add, check, remove = blocks_of("two-hosts", "Replace the secret")
-        token = "cat /run/lamppost/kv-?/tls/admin.token"
+        token = "cat /run/lamppost/keys-?/tls/admin.token"
         process = "systemctl show -P MainPID 'lamppost-kv@*'"
         processes = [pair.host(node).run(process) for node in "ABW"]
         old_tokens = {node: pair.host(node).run(token) for node in "ABW"}

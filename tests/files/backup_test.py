@@ -1,9 +1,10 @@
-"""Tests the metric behind the alert LamppostBackupMissing."""
+"""Tests regular backups, and what `health` and the metrics say about them."""
 
 import os
+import time
 import unittest
 
-from tests.support.nodes import Node, start
+from tests.support.nodes import NEEDS_ATTENTION, Node, start
 
 METRIC = "lamppost_kv_last_backup_seconds"
 
@@ -24,3 +25,64 @@ class BackupTest(unittest.TestCase):
         (backups / "empty.snapshot").touch()
         (backups / "unfinished.snapshot.1").write_text("a part")
         self.assertEqual(node.metric(METRIC), 2000)
+
+
+class RotationTest(unittest.TestCase):
+    def setUp(self):
+        self.node = self.enterContext(Node("A", "--backup-dir", "backups"))
+        start(self.node)
+        self.backups = self.node.folder / "backups"
+
+    def rotate(self, *options, exit_code=0):
+        self.node.cli("snapshot", "rotate", self.backups, *options, exit_codes=[exit_code])
+
+    def names(self):
+        return sorted(path.name for path in self.backups.iterdir())
+
+    def assert_attention(self, clause):
+        sentence = f"^Served, but needs attention: {clause}; A serves"
+        for command in "health", "status":
+            self.assertRegex(self.node.cli(command, exit_codes=[NEEDS_ATTENTION]), sentence)
+        self.assertRegex(self.node.cli("health", "--wait", "1h"), sentence)
+
+    def test_health_names_an_overdue_backup(self):
+        self.node.cli("health")  # Backups are not set up.
+        self.backups.mkdir()
+        self.node.cli("health")
+        long_ago = (time.time() - 40 * 86400,) * 2
+        os.utime(self.backups, long_ago)
+        self.assert_attention("the first backup of A is overdue")
+        self.rotate()
+        self.node.cli("health")
+        os.utime(self.backups / self.names()[0], long_ago)
+        self.assert_attention(r"the backup of A is overdue \(the newest is from .* UTC\)")
+
+    def test_failure_of_the_command_is_a_failed_backup(self):
+        self.backups.mkdir()
+        copies = self.node.folder / "copies"
+        for command in f'cp "$1" {copies}/', f"cp -t {copies}":
+            self.rotate("--command", command, exit_code=3)
+            self.assert_attention("the latest backup of A has failed")
+            self.assertEqual(self.node.metric("lamppost_kv_last_backup_failed"), 1)
+            copies.mkdir()
+            self.rotate("--command", command)
+            self.node.cli("health")
+            (copy,) = copies.iterdir()
+            self.assertEqual(copy.read_bytes(), (self.backups / copy.name).read_bytes())
+            copy.unlink()
+            copies.rmdir()
+
+    def test_empty_backups_displace_none_with_data(self):
+        self.backups.mkdir()
+        old = [f"2020-01-0{day}T000000Z.snapshot" for day in (1, 2)]
+        for name in [*old, "2020-01-03T000000Z.empty.snapshot", "mine.snapshot"]:
+            (self.backups / name).write_text("old")
+        self.rotate("--keep", 2)
+        *kept, empty, mine = self.names()
+        self.assertEqual((kept, mine), (old, "mine.snapshot"))
+        self.assertRegex(empty, r"Z\.empty\.snapshot$")
+        self.node.cli("put", "x", 1)
+        self.rotate("--keep", 2)
+        *kept, new, mine = self.names()
+        self.assertEqual(kept, old[1:])
+        self.assertEqual(self.node.cli("snapshot", "verify", self.backups / new, "-o", "raw"), "1\n")

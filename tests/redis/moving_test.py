@@ -91,7 +91,7 @@ class FindingsTest(MovingTest):
         script = self.source.call("SCRIPT", "LOAD", "return 1")
         self.source.pipeline("SET a 1", "DUMP a", "DUMP a", ("EVALSHA", script, 0), "MOVE",
                              "CONFIG SET maxmemory-policy allkeys-lru")
-        self.assertEqual(self.findings("import", self.redis, "--dry-run").keys(), {"command DUMP", "cached scripts"})
+        self.assertEqual(self.findings("import", self.redis, "--dry-run").keys(), {"command DUMP"})
         self.source.call("CONFIG", "SET", "maxmemory", "1gb")
         found = self.findings("import", self.redis, "--dry-run")
         self.assertIn("2 calls", found["command DUMP"])
@@ -139,7 +139,7 @@ class FindingsTest(MovingTest):
         managed, _ = self.start_redis(*hidden)
         self.assertEqual(self.findings("import", managed, "--dry-run", kind="not_checked").keys(), {
             "function libraries", "users", "keyspace notifications", "commands",
-            "Cluster mode, replicas, client-side caching", "eviction, cached scripts",
+            "Cluster mode, replicas, client-side caching", "eviction",
         } - ({"function libraries"} if succeeds(self.source, "FUNCTION LIST") else set()))
 
     def test_the_rights_in_the_documentation_suffice(self):

@@ -24,7 +24,7 @@ import urllib.error
 import urllib.request
 
 TIMEOUT_S = 60
-SAFE, UNSAFE, NOT_SERVED = VERDICTS = 0, 8, 9  # The exit codes of `health` and `status`.
+SAFE, UNSAFE, NOT_SERVED, NEEDS_ATTENTION = VERDICTS = 0, 8, 9, 10  # The exit codes of `health` and `status`.
 LOOPBACK = "127.0.0.1"
 NEW_MOUNTS, NEW_USER, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000
 

@@ -131,6 +131,23 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   save->add_option("FILE", arguments->file,
                    "The file to create, or to replace once the snapshot is verified; - writes to stdout")
       ->required();
+  CLI::App* rotate =
+      add("rotate", "Save a snapshot into a folder, and delete the oldest ones", SnapshotAction::kRotate);
+  rotate->add_option("DIR", arguments->file, "The folder of the backups")
+      ->required()
+      ->check(CLI::ExistingDirectory.description(""));
+  rotate->add_option("--keep", arguments->keep, "Keep the newest N backups that have keys")
+      ->check(CLI::Range(1, 100'000))
+      ->envname("LAMPPOST_BACKUP_KEEP")
+      ->type_name("N")
+      ->capture_default_str();
+  rotate
+      ->add_option("--command", arguments->command,
+                   "Run CMD with sh -c for the new backup, whose path is $1 or else the last argument")
+      ->envname("LAMPPOST_BACKUP_COMMAND")
+      ->type_name("CMD");
+  rotate->footer(
+      "The daily backup runs this command. A node with --backup-dir DIR reports if it has failed.");
   CLI::App* verify = add("verify", "Verify a snapshot file and show its contents", SnapshotAction::kVerify);
   verify->add_option("FILE", arguments->file, "The snapshot; - reads stdin")->required();
   CLI::App* restore =
@@ -422,12 +439,14 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
 }
 
 void AddHealthVerbs(CLI::App* app, RawArguments* raw) {
-  const std::string footer = "Exit codes: 0 served and safe, 8 served but not safe, 9 not served.";
+  const std::string footer =
+      "Exit codes: 0 served and safe, 8 served but not safe, 9 not served,\n10 served, but the settings of "
+      "the nodes differ or a backup is late.";
   CLI::App* health = app->add_subcommand("health", "Say whether the cluster serves, and whether it is safe");
   health
       ->add_option_function<std::string>(
           "--wait", [raw](const std::string& wait) { raw->wait = wait; },
-          "Wait for up to DURATION, such as 90s, until the cluster serves and is safe")
+          "Wait for up to DURATION, such as 90s, until the exit code would be 0 or 10, and then exit with 0")
       ->type_name("DURATION");
   health->footer("Asks the nodes of --node and their peers. Stop a node only while the cluster is safe.\n" +
                  footer);
@@ -525,7 +544,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
       "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences, "
-      "8 the cluster serves but is not safe, 9 the cluster does not serve.");
+      "8 the cluster serves but is not safe, 9 the cluster does not serve, 10 the cluster needs attention.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);
@@ -535,6 +554,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   AddHealthVerbs(app.get(), raw);
   AddRedisVerbs(app.get(), raw);
   AddSetupVerb(app.get(), &raw->arguments.setup);
+  AddRestoreVerb(app.get(), &raw->arguments.restore);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
   AddSnapshotVerbs(app.get(), &raw->arguments.snapshot);
@@ -739,6 +759,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"export", Verb::kExport},
                                                                        {"watch", Verb::kWatch},
                                                                        {"setup", Verb::kSetup},
+                                                                       {"restore", Verb::kRestore},
                                                                        {"member", Verb::kMember},
                                                                        {"hand-over", Verb::kHandOver},
                                                                        {"call", Verb::kCall},
@@ -774,6 +795,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
     const NodeChoice choice = app.count("--node") > 0 ? NodeChoice::kNamed : NodeChoice::kDefault;
     ApplyHostDefaults(defaults, choice, &arguments.nodes, &arguments.security);
     arguments.lacks_sudo = defaults.needs_root && choice == NodeChoice::kDefault;
+    if (choice == NodeChoice::kDefault) arguments.peers_of_host = defaults.peers;
   }
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());

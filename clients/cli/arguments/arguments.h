@@ -68,11 +68,13 @@ void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments);
 
 // Arguments of the snapshot commands: save, verify and restore.
 
-enum class SnapshotAction { kSave, kVerify, kRestore };
+enum class SnapshotAction { kSave, kRotate, kVerify, kRestore };
 
 struct SnapshotArguments {
   SnapshotAction action = SnapshotAction::kSave;
-  std::string file;
+  std::string file;              // For rotate: the folder.
+  int keep = 7;                  // For rotate.
+  std::string command;           // For rotate. May be empty.
   std::string data_directory;    // For restore.
   std::string node_id;           // For restore.
   std::string cluster;           // For restore. Empty: as in the snapshot.
@@ -122,6 +124,7 @@ enum class Verb {
   kImport,
   kExport,
   kSetup,
+  kRestore,
   kMember,
   kHandOver,
   kWatch,
@@ -173,6 +176,7 @@ struct Arguments {
   Verbosity verbosity = Verbosity::kNormal;
   SecurityArguments security;
   bool lacks_sudo = false;  // The command names no node, and only root may read the defaults of this host.
+  std::vector<Address> peers_of_host;  // If the command names no node: as in HostDefaults.
 
   std::string key;                             // For commands about a single key.
   std::string value;                           // For put; may name a file.
@@ -192,7 +196,7 @@ struct Arguments {
   ScanContent scan_content = ScanContent::kKeysAndValues;  // For scan and watch.
   ScanOrder scan_order = ScanOrder::kAscending;            // For scan.
   StatusScope status_scope = StatusScope::kCluster;        // For status.
-  int64_t wait_ms = 0;                                     // For health.
+  std::optional<int64_t> wait_ms;                          // For health.
 
   std::string file = "-";  // For write, load and dump. "-": stdin or stdout.
   int in_flight = 8;       // For load: concurrent batches.
@@ -208,6 +212,7 @@ struct Arguments {
   std::string watch_file;                     // For watch: the progress file. Empty: none.
 
   SetupRequest setup;             // For setup.
+  RestoreRequest restore;         // For restore.
   RedisArguments redis;           // For import and export.
   SnapshotArguments snapshot;     // For snapshot.
   RescueArguments rescue;         // For rescue.

@@ -19,7 +19,8 @@ struct HelpTopic {
 constexpr HelpTopic kCommandTopics[] = {
     {"Commands for keys", "put get del incr write expire persist ttl map set"},
     {"Commands for many keys", "scan du load dump import export watch"},
-    {"Commands for the cluster", "setup health status member hand-over snapshot rescue console secret tls"},
+    {"Commands for the cluster",
+     "setup restore health status member hand-over snapshot rescue console secret tls"},
     {"Commands for conflicts", "explain conflicts"},
     {"Commands for experiments", "trace scenario fault"},
     {"Commands for functions", "call calls functions outcome"},
@@ -56,7 +57,9 @@ constexpr HelpExamples kHelpExamples[] = {
     {"health", "health\nhealth --wait 2m"},
     {"status", "--node 127.0.0.1:8000,127.0.0.1:8001 status"},
     {"setup",
-     "setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379\nsetup 10.0.0.1 10.0.0.2 10.0.0.3"},
+     "setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379\nsetup 10.0.0.1 10.0.0.2 10.0.0.3\nsetup "
+     "--replace A=10.0.0.4"},
+    {"restore", "restore\nrestore 2027-01-31T000000Z.snapshot\nrestore --join"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},
     {"hand-over", "hand-over B"},
     {"snapshot", "snapshot save backup.snap"},
@@ -126,7 +129,6 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"import", {"migrate"}},
       {"setup", {"init", "install", "join"}},
       {"snapshot save", {"backup", "save", "bgsave"}},
-      {"snapshot restore", {"restore"}},
       {"member list", {"members", "peers"}},
       {"hand-over", {"failover", "switchover", "promote"}},
       {"explain", {"describe", "why"}},

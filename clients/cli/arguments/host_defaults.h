@@ -15,12 +15,13 @@ struct HostDefaults {
   std::vector<Address> nodes;
   std::string authorities;  // A path.
   std::string token_file;
-  bool needs_root = false;   // The host has defaults, but this user may not read them.
-  bool awaits_node = false;  // The node has not created its authority and token since the boot.
+  std::string secret_file = {};     // Replaces both files until the node has created them after a boot.
+  std::vector<Address> peers = {};  // The --peers of the host's node, for a verdict while it is down.
+  bool needs_root = false;          // The host has defaults, but this user may not read them.
 };
 
-// Reads the settings LAMPPOST_NODE, LAMPPOST_TLS_CA and LAMPPOST_TOKEN_FILE. Leaves out all that the user
-// cannot read, because the node creates its files only when it starts, and some commands need no node.
+// Reads the settings LAMPPOST_NODE, LAMPPOST_TLS_CA and LAMPPOST_TOKEN_FILE, and looks for the secret and the
+// node's settings in the same folder. Leaves out all that the user cannot read.
 HostDefaults ReadHostDefaults(const std::string& path);
 
 enum class NodeChoice { kDefault, kNamed };

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <string>
 #include <vector>
@@ -66,6 +67,22 @@ TEST_F(HostDefaultsTest, SetupTakesListsAndIpv6Addresses) {
   const absl::StatusOr<Layout> layout = Layout::Parse(request.hosts, "", 0, /*is_pair=*/false);
   ASSERT_TRUE(layout.ok()) << layout.status();
   EXPECT_EQ(layout->Command(), "lamppost setup 10.0.0.1 10.0.0.2:8001 '[fd00::1]'");
+}
+
+TEST_F(HostDefaultsTest, SecretAndPeersServeWhileTheNodeIsDown) {
+  const std::string folder = ::testing::TempDir() + "down/";
+  std::filesystem::create_directory(folder);
+  std::ofstream(folder + "client.env") << "LAMPPOST_NODE=https://127.0.0.1:8100\nLAMPPOST_TLS_CA=/missing\n";
+  std::ofstream(folder + "secret") << "lps_";
+  std::ofstream(folder + "kv-A.env") << "LAMPPOST_KV_PORT=8100\nLAMPPOST_KV_PEERS=https://b:8000\n";
+  defaults_ = ReadHostDefaults(folder + "client.env");
+  const char* const words[] = {"lamppost", "health", "--node", "http://other:8000"};
+  const Arguments own = ParseArguments(2, words, defaults_).arguments.value();
+  EXPECT_EQ(own.security.secret_file, folder + "secret");
+  EXPECT_EQ(own.peers_of_host.at(0).host, "b");
+  const Arguments named = ParseArguments(4, words, defaults_).arguments.value();
+  EXPECT_EQ(named.security.secret_file, "");
+  EXPECT_TRUE(named.peers_of_host.empty());
 }
 
 TEST_F(HostDefaultsTest, MissingFilesGiveNoDefault) {

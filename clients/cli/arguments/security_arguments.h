@@ -22,6 +22,8 @@ struct SecurityArguments {
   security::TlsFiles files;
   std::string token_file;
   std::string token;  // Only from LAMPPOST_TOKEN, because other users can see a command line.
+  // Only from HostDefaults. Gives the authority, and the admin token unless the caller has an identity.
+  std::string secret_file;
 };
 
 // Adds --tls-ca, --tls-cert, --tls-key and --token-file. `arguments` must outlive the app.

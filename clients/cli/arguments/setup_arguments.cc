@@ -21,15 +21,42 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
       ->check(CLI::Range(1, 65535))
       ->type_name("PORT")
       ->needs(hosts);
+  setup
+      ->add_option("--redis-sentinel-port", request->sentinel_port,
+                   "Answer Sentinel clients on this port, such as 26379, so that they follow a fail-over")
+      ->check(CLI::Range(1, 65535))
+      ->type_name("PORT");
+  setup->add_option("--redis-sentinel-name", request->sentinel_name, "Call the master NAME [mymaster]")
+      ->type_name("NAME");
+  setup
+      ->add_option(
+          "--redis-plain-text-from", request->plain_text_from,
+          "Also accept Redis clients without TLS from these networks, such as 172.17.0.0/16, or from "
+          "anywhere [localhost]")
+      ->type_name("NETWORK,...");
   CLI::Option* join =
       setup->add_flag("--join", request->joins, "Ask for the secret that setup has printed at another host");
-  setup->add_option("--secret-file", request->secret_file, "Read that secret from FILE instead of asking")
-      ->type_name("FILE")
-      ->needs(join);
+  CLI::Option* replace =
+      setup
+          ->add_option(
+              "--replace", request->replaced,
+              "Let a new host take the place of the lost host A, B or W, at ADDRESS [the same address]")
+          ->type_name("ID[=ADDRESS]")
+          ->excludes(hosts, join);
+  CLI::Option* restore =
+      setup
+          ->add_option("--restore", request->backup, "Start new hosts with the data and users of this backup")
+          ->type_name("FILE")
+          ->excludes(join, replace);
+  setup
+      ->add_option("--secret-file", request->secret_file,
+                   "Read the secret for --join from FILE; with --restore, keep the old secret in FILE")
+      ->type_name("FILE");
+  setup->add_flag("--yes", request->is_confirmed, "Replace or restore without asking");
   setup
       ->add_flag("--keep-password", request->keeps_password,
                  "Take the application's password from REDISCLI_AUTH, or else ask for it [generate one]")
-      ->excludes(join);
+      ->excludes(join, restore);
   setup->add_option("--user", request->user, "Name the user as which the application logs in")
       ->type_name("NAME")
       ->capture_default_str()
@@ -41,7 +68,23 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
       "the "
       "daily backup, and prints the command and the secret for each other host. Run it again to see them "
       "again, "
-      "or to add a witness. If a check fails, it changes nothing. See docs/two-hosts.md.");
+      "to add a witness or Sentinel, or to replace a host. If a check fails, it changes nothing. See "
+      "docs/two-hosts.md.");
+}
+
+void AddRestoreVerb(CLI::App* app, RestoreRequest* request) {
+  CLI::App* restore = app->add_subcommand("restore", "Return the pair of this host to a backup");
+  CLI::Option* file = restore->add_option("FILE", request->backup,
+                                          "The backup [the newest daily one of this host with keys]");
+  restore->add_flag("--join", request->joins, "Copy the backup that the other node has restored")
+      ->excludes(file);
+  restore->add_flag("--yes", request->is_confirmed, "Go on without asking");
+  restore->footer(
+      "Run it as root at one node, and then with --join at the other one. It asks first, and keeps the old "
+      "data "
+      "and the present users. On new hosts, use 'lamppost setup --restore'; without setup, 'lamppost "
+      "snapshot "
+      "restore'. See docs/two-hosts.md.");
 }
 
 }  // namespace lamppost::cli

@@ -173,12 +173,10 @@ void SurveyUse(const RedisInfo& info, CopyReport* report) {
   ReportCommands(info, report);
   const std::string policy = info.Text("maxmemory_policy");
   if (policy.empty()) {
-    report->NotChecked("eviction, cached scripts", "Redis does not show INFO memory");
+    report->NotChecked("eviction", "Redis does not show INFO memory");
   } else if (info.Number("maxmemory") != 0 || (policy != "noeviction" && info.Number("evicted_keys") != 0)) {
     ReportEviction(policy, info.Number("maxmemory"), report);
   }
-  if (info.Number("number_of_cached_scripts") != 0 && CommandCalls(info).contains("evalsha"))
-    report->Differs("cached scripts", "are not copied: clients must load them again after NOSCRIPT");
 }
 
 void LargeStrings::Add(const std::string& key, size_t bytes) {

@@ -47,6 +47,18 @@ std::vector<NodeStatus> QueryEveryNode(Context* context) {
                     context->arguments().attempt_timeout_ms);
 }
 
+// If the node of this host does not answer, adds the answers of the other hosts.
+std::vector<NodeStatus> QueryForVerdict(Context* context) {
+  std::vector<NodeStatus> nodes = QueryEveryNode(context);
+  const Arguments& arguments = context->arguments();
+  if (nodes.front().result.ok() || arguments.peers_of_host.empty()) return nodes;
+  context->RestartDeadline();
+  for (NodeStatus& peer : QueryNodes(context, arguments.peers_of_host, 1, arguments.attempt_timeout_ms)) {
+    if (peer.result.ok()) nodes.push_back(std::move(peer));
+  }
+  return nodes;
+}
+
 bool HasAnswerOf(const std::vector<NodeStatus>& nodes, const std::string& node_id) {
   return std::ranges::any_of(nodes, [&](const NodeStatus& node) {
     return node.result.ok() && node.result.response.node_id() == node_id;
@@ -116,7 +128,7 @@ int PrintStatus(Context* context, const Verdict& verdict, const Json& details, c
 }
 
 int RunStatusOfEveryNode(Context* context) {
-  const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+  const std::vector<NodeStatus> nodes = QueryForVerdict(context);
   Json list = Json::array();
   for (const NodeStatus& node : nodes) {
     list.push_back(AnswerJson({{"address", node.address}}, node.result.status, node.result.response));
@@ -131,22 +143,24 @@ int RunStatusOfEveryNode(Context* context) {
 
 int RunHealth(Context* context) {
   constexpr int64_t kPollMs = 200;
-  const int64_t end_ms = context->time().NowMs() + context->arguments().wait_ms;
+  const int64_t end_ms = context->time().NowMs() + context->arguments().wait_ms.value_or(0);
   while (true) {
     context->RestartDeadline();
-    const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+    const std::vector<NodeStatus> nodes = QueryForVerdict(context);
     if (const NodeStatus* mistake = FindCallersMistake(nodes))
       return context->Report(FailureOf(mistake->result));
     const Verdict verdict = JudgeWithPeers(context, nodes);
     const int64_t left_ms = end_ms - context->time().NowMs();
-    if (verdict.level == Verdict::Level::kSafe || verdict.level == Verdict::Level::kUnknown || left_ms <= 0) {
+    // A rolling change makes the settings differ, and waiting would not mend that.
+    const bool has_awaited = context->arguments().wait_ms && verdict.level <= Verdict::Level::kNeedsAttention;
+    if (has_awaited || verdict.level == Verdict::Level::kUnknown || left_ms <= 0) {
       // The node of this host may serve at another port.
       if (context->arguments().lacks_sudo && !nodes.front().result.ok())
         return context->Report(FailureOf(nodes.front().result));
       context->Print(context->arguments().format == OutputFormat::kJson
                          ? TerminalJson(VerdictJson(verdict)) + "\n"
                          : FormatSentence(verdict, context->io().out_colour));
-      return ExitCodeOf(verdict);
+      return has_awaited ? kExitDone : ExitCodeOf(verdict);
     }
     context->time().SleepMs(std::min(kPollMs, left_ms));
   }
@@ -159,6 +173,11 @@ int RunStatus(Context* context) {
     return RunStatusOfEveryNode(context);
   }
   const StatusResult result = context->MakeClient()->Status({context->RemainingMs()});
+  const bool is_down = absl::IsUnavailable(result.status) || absl::IsDeadlineExceeded(result.status);
+  if (is_down && !arguments.peers_of_host.empty()) {
+    context->RestartDeadline();
+    return RunStatusOfEveryNode(context);
+  }
   if (!result.ok()) return context->Report(FailureOf(result));
   const absl::StatusOr<Json> details =
       json ? MessageJson(result.response) : absl::StatusOr<Json>(Json::object());
@@ -250,6 +269,12 @@ Cell DiskSpace(const kv::v1::StatusResponse& status) {
                    free, ", and writes need ", RoundedByteSize(status.disk_reserve_bytes()),
                    " and room to compact; delete keys, or enlarge the volume"),
       Style::kBad);
+}
+
+Cell BackupSummary(const kv::v1::BackupStatus& backup) {
+  const std::string newest = backup.has_saved() ? BackupTime(backup) : "none yet";
+  if (!backup.failed() && !backup.overdue()) return newest;
+  return Cell(newest + (backup.failed() ? "; the latest attempt has failed" : "; overdue"), Style::kBad);
 }
 
 // "C: has not answered since this node started".
@@ -383,6 +408,7 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("tombstones"), absl::StrCat(status.tombstones())});
   table.Add({Title("size"), RoundedByteSize(status.store_bytes())});
   table.Add({Title("disk"), DiskSpace(status)});
+  if (status.has_backup()) table.Add({Title("backup"), BackupSummary(status.backup())});
   table.Add({Title("hash"), Printable(status.content_hash())});
   table.Add({Title("stable"), absl::StrCat(status.stable())});
   for (const kv::v1::StabilityBlocker& blocker : status.blocked_by()) {

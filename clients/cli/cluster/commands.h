@@ -9,6 +9,7 @@ class Context;
 int RunHealth(Context* context);
 int RunStatus(Context* context);
 int RunSetup(Context* context);
+int RunRestore(Context* context);
 int RunMember(Context* context);
 int RunHandOver(Context* context);
 int RunFaultLink(Context* context);

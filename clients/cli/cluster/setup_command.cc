@@ -1,296 +1,216 @@
-// The setup command: answers the questions of setup/plan.h for the real host, and carries the plan out.
-#include <fcntl.h>
-#include <ifaddrs.h>
-#include <netdb.h>
-#include <pwd.h>
-#include <spawn.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/wait.h>
-#include <termios.h>
-#include <unistd.h>
-
-#include <cerrno>
-#include <cstdlib>
-#include <cstring>
-#include <filesystem>
-#include <memory>
-#include <optional>
+// The commands setup and restore: they carry out the plans of clients/cli/setup, and say what comes next.
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/strip.h"
 #include "clients/cli/cluster/commands.h"
+#include "clients/cli/cluster/real_host.h"
 #include "clients/cli/context/context.h"
-#include "clients/cli/io/files.h"
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/setup/installation.h"
 #include "clients/cli/setup/plan.h"
-#include "clients/cli/setup/settings.h"
-#include "clients/cpp/resolver.h"
-#include "services/common/error.h"
-#include "services/common/reasons.h"
-#include "services/security/secret.h"
-#include "services/security/tls.h"
+#include "clients/cli/setup/restore_plan.h"
+#include "services/security/access.h"
 
 namespace lamppost::cli {
 namespace {
 
-constexpr char kServiceUser[] = "lamppost";
-constexpr int64_t kAnswerTimeoutMs = 5'000;
-constexpr int64_t kStartTimeoutMs = 60'000;
-
-enum class Patience { kNone, kWaitForStart };
-
-absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security::Secret& secret,
-                                          Patience patience) {
-  // A server with several secrets shows clients the certificate of the last one.
-  security::Secrets trusted = security::ReadSecretFile(kSecretPath).value_or(security::Secrets());
-  trusted.push_back(secret);
-  const absl::StatusOr<std::string> authorities = security::AuthoritiesOf(trusted);
-  if (!authorities.ok()) return authorities.status();
-  security::ClientMaterial material;
-  material.authorities = *authorities;
-  client::ClientOptions options;
-  options.credentials =
-      security::MakeClientCredentials(material, secret.AdminToken(), security::ServerCheck::kHost);
-  options.nodes = {address};
-  options.timeout_ms = patience == Patience::kWaitForStart ? kStartTimeoutMs : kAnswerTimeoutMs;
-  options.retry.attempts_max = patience == Patience::kWaitForStart ? 1000 : 3;
-  options.retry.backoff_max_ms = 250;
-  options.retry.budget_tokens_max = client::kNoRetryBudget;
-  const client::Result<kv::v1::StatusResponse> status = client::Client(std::move(options)).Status();
-  if (!status.ok()) return status.status;
-  return ServerFacts{status.response.node_id(), status.response.has_redis(),
-                     status.response.pair().has_witness(), status.response.has_pair()};
+// Whether this run prints commands for other hosts, and the settings of the application. A host that joins
+// has got its own command from such a run.
+bool Invites(const SetupRequest& request, const SetupPlan& plan) {
+  return !request.joins && !plan.changes.self.is_witness();
 }
 
-client::IpAddresses OwnAddresses() {
-  client::IpAddresses addresses;
-  ifaddrs* interfaces = nullptr;
-  if (getifaddrs(&interfaces) != 0) return addresses;
-  for (const ifaddrs* each = interfaces; each != nullptr; each = each->ifa_next) {
-    if (each->ifa_addr == nullptr) continue;
-    const socklen_t size = each->ifa_addr->sa_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
-    char ip[NI_MAXHOST];
-    if (getnameinfo(each->ifa_addr, size, ip, sizeof ip, nullptr, 0, NI_NUMERICHOST) == 0)
-      addresses.insert(ip);
-  }
-  freeifaddrs(interfaces);
-  return addresses;
-}
-
-// Returns 0 or errno.
-int TryToConnect(const std::string& ip, int port) {
-  addrinfo hints = {};
-  hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* info = nullptr;
-  if (getaddrinfo(ip.c_str(), absl::StrCat(port).c_str(), &hints, &info) != 0) return EINVAL;
-  const int fd = socket(info->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const timeval limit{kAnswerTimeoutMs / 1000, 0};
-  const bool is_connected = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) == 0 &&
-                            connect(fd, info->ai_addr, info->ai_addrlen) == 0;
-  const int error = is_connected ? 0 : errno;
-  if (fd >= 0) close(fd);
-  freeaddrinfo(info);
-  return error == EINPROGRESS ? ETIMEDOUT : error;
-}
-
-class RealSetupHost : public SetupHost {
- public:
-  explicit RealSetupHost(Context* context) : context_(context) {}
-
-  std::optional<std::string> Read(const std::string& path) override {
-    std::error_code error;
-    if (!std::filesystem::exists(path, error)) return std::nullopt;
-    return ReadFile(path).value_or("");
-  }
-
-  std::vector<std::string> List(const std::string& folder) override {
-    std::vector<std::string> names;
-    std::error_code error;
-    for (const auto& entry : std::filesystem::directory_iterator(folder, error))
-      names.push_back(entry.path().filename().string());
-    return names;
-  }
-
-  bool HasAddress(const std::string& host) override {
-    const client::IpAddresses own = OwnAddresses();
-    for (const std::string& ip : client::LookUpHost(host)) {
-      if (IsLoopback(ip) || own.contains(ip)) return true;
-    }
-    return false;
-  }
-
-  absl::Status CheckPortIsFree(int port) override {
-    return ProbePort({AddressScheme::kNone, "0.0.0.0", port});
-  }
-
-  absl::StatusOr<bool> IsListening(const Address& address) override {
-    absl::StatusOr<bool> result = absl::NotFoundError("its name is unknown");
-    for (const std::string& ip : client::LookUpHost(address.host)) {
-      const int error = TryToConnect(ip, address.port);
-      if (error == 0) return true;
-      if (error == ECONNREFUSED) result = false;
-      if (!result.ok()) result = absl::UnavailableError(std::strerror(error));
-    }
-    return result;
-  }
-
-  absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) override {
-    return FactsOfServer(address, secret, Patience::kNone);
-  }
-
-  absl::StatusOr<std::string> AskUserForSecret() override {
-    const std::string& path = context_->arguments().setup.secret_file;
-    return path.empty() ? AskUser("secret") : ReadInput(path, context_->io().in);
-  }
-
-  absl::StatusOr<std::string> AskUserForPassword() override {
-    if (const char* password = std::getenv("REDISCLI_AUTH")) return std::string(password);
-    return AskUser("application's password");
-  }
-
- private:
-  // Reads a line from stdin. A terminal does not show it.
-  absl::StatusOr<std::string> AskUser(absl::string_view what) {
-    const Io& io = context_->io();
-    termios before = {};
-    const bool is_terminal = tcgetattr(io.in_fd, &before) == 0;
-    if (is_terminal) {
-      termios hidden = before;
-      hidden.c_lflag = (hidden.c_lflag & ~tcflag_t{ECHO}) | ECHONL;
-      tcsetattr(io.in_fd, TCSANOW, &hidden);
-      *io.err << "Paste the " << what << " (it stays hidden): " << std::flush;
-    }
-    std::string line;
-    const bool has_line = static_cast<bool>(std::getline(*io.in, line));
-    if (is_terminal) tcsetattr(io.in_fd, TCSANOW, &before);
-    if (!has_line) return absl::InvalidArgumentError(absl::StrCat("expected the ", what, " on stdin"));
-    return std::string(absl::StripSuffix(line, "\r"));
-  }
-
-  Context* const context_;
-};
-
-// The file has its final owner and mode before it gets its name. `service`: the user of the unit.
-absl::Status InstallFile(const SetupFile& file, uid_t service) {
-  using Reader = SetupFile::Reader;
-  std::string temporary = file.path + ".XXXXXX";
-  const int fd = mkostemp(temporary.data(), O_CLOEXEC);
-  // The group gets no rights, because applications join it for the Unix socket.
-  const bool is_written =
-      fd >= 0 && write(fd, file.text.data(), file.text.size()) == static_cast<ssize_t>(file.text.size()) &&
-      fchown(fd, file.reader == Reader::kService ? service : 0, 0) == 0 &&
-      fchmod(fd, file.reader == Reader::kEveryone ? 0644 : 0600) == 0 && fsync(fd) == 0 &&
-      rename(temporary.c_str(), file.path.c_str()) == 0 && syncfs(fd) == 0;
-  const std::string reason = std::strerror(errno);
-  if (fd >= 0) close(fd);
-  if (is_written) return absl::OkStatus();
-  unlink(temporary.c_str());
-  return MakeError(
-      absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
-      absl::StrCat("cannot write ", file.path, ": ", reason, "; correct that, and run setup again"));
-}
-
-absl::Status RunToItsEnd(std::vector<std::string> words) {
-  std::vector<char*> pointers;
-  for (std::string& word : words) pointers.push_back(word.data());
-  pointers.push_back(nullptr);
-  pid_t child = 0;
-  int result = -1;
-  if (posix_spawnp(&child, pointers[0], nullptr, nullptr, pointers.data(), environ) == 0)
-    waitpid(child, &result, 0);
-  if (result == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat("'", absl::StrJoin(words, " "), "' has failed"));
-}
-
-absl::Status StartUnits(const SetupPlan& plan) {
-  for (const std::vector<std::string>& command : plan.commands) {
-    if (absl::Status status = RunToItsEnd(command); !status.ok()) return status;
-  }
-  return FactsOfServer(plan.LocalAddress(), plan.secrets.secret, Patience::kWaitForStart).status();
-}
-
-// The servers whose commands this run prints. A host that joins has got its own command from such a list.
+// A pair replaces a node without its witness, and the witness at the same address without the other node.
 std::vector<Server> InvitedServers(const SetupRequest& request, const SetupPlan& plan) {
-  if (request.joins || plan.self.is_witness()) return {};
+  if (!Invites(request, plan)) return {};
+  const std::string replaced = request.replaced.substr(0, request.replaced.find('='));
+  const bool needs_all_nodes = replaced.empty() || replaced != request.replaced;
   std::vector<Server> servers = plan.layout.Servers();
-  std::erase_if(servers, [&plan](const Server& server) { return server.id == plan.self.id; });
+  std::erase_if(servers, [&](const Server& server) {
+    const bool is_needed =
+        server.id == replaced || (server.is_witness() ? replaced.empty() : needs_all_nodes);
+    return server.id == plan.changes.self.id || !is_needed;
+  });
   return servers;
 }
 
-std::string RedisUrlOf(const SetupRequest& request, const SetupPlan& plan) {
-  return absl::StrCat("redis://", request.user, ":", plan.new_password,
-                      "@localhost:", plan.layout.redis_port);
+// How the application reaches the nodes.
+struct ApplicationSettings {
+  std::string user;
+  std::string password;                // A placeholder unless this run has generated it.
+  std::string local_url;               // Empty with Sentinel, which can send a client to the other host.
+  std::vector<std::string> tls_urls;   // One for each node.
+  std::vector<std::string> sentinels;  // host:port.
+  std::string master_name;
+};
+
+ApplicationSettings ApplicationSettingsOf(const SetupRequest& request, const SetupPlan& plan) {
+  const auto users = security::AccessList::Parse(plan.access).value_or(security::AccessList());
+  ApplicationSettings result;
+  result.user = users.FindByName(request.user) != nullptr ? request.user
+                : users.size() == 1                       ? users.users().begin()->first
+                                                          : "USER";
+  result.password = plan.new_password.empty() ? "PASSWORD" : plan.new_password;
+  Settings settings = ParseSettings(plan.settings);
+  int sentinel_port = 0;
+  const bool has_sentinel = absl::SimpleAtoi(settings[kSentinelPortSetting], &sentinel_port);
+  const int redis_port = plan.layout.redis_port;
+  const std::string login = absl::StrCat(result.user, ":", result.password, "@");
+  for (const Server& node : plan.layout.nodes) {
+    const auto at = [&](int port) {
+      return Address{AddressScheme::kNone, node.address.host, port}.HostPort();
+    };
+    result.tls_urls.push_back(redis_port == 0 ? node.address.Url(Transport::kTls)
+                                              : absl::StrCat("rediss://", login, at(redis_port)));
+    if (has_sentinel) result.sentinels.push_back(at(sentinel_port));
+  }
+  if (redis_port != 0 && !has_sentinel)
+    result.local_url = absl::StrCat("redis://", login, "localhost:", redis_port);
+  if (has_sentinel)
+    result.master_name = settings[kSentinelNameSetting].empty() ? "mymaster" : settings[kSentinelNameSetting];
+  return result;
+}
+
+std::string ApplicationText(const SetupRequest& request, const SetupPlan& plan) {
+  const ApplicationSettings settings = ApplicationSettingsOf(request, plan);
+  const std::string urls = absl::StrCat("  ", absl::StrJoin(settings.tls_urls, "\n  "), "\n");
+  std::string text;
+  if (plan.layout.redis_port == 0) {
+    text = absl::StrCat("The application connects to these nodes:\n", urls, "Its token is:\n  ",
+                        settings.password, "\n");
+  } else if (settings.sentinels.empty()) {
+    text = absl::StrCat("On the host of a node, the application connects to:\n  ", settings.local_url,
+                        "\nOn other hosts and in containers, it needs TLS, and one of these URLs:\n", urls);
+  } else {
+    text = absl::StrCat("On every host, the application uses TLS for the sentinels and for the master:\n",
+                        "  sentinels    ", absl::StrJoin(settings.sentinels, ","), "\n  master name  ",
+                        settings.master_name, "\n  user         ", settings.user, "\n  password     ",
+                        settings.password, "\nA client without Sentinel uses one of these URLs:\n", urls);
+  }
+  const bool is_new_to_application = plan.is_secret_new && !request.backup.empty();
+  absl::StrAppend(&text, "For TLS, give it a copy of this ", is_new_to_application ? "new " : "",
+                  "file to trust:\n  ", kAuthorityPath, "\n");
+  return text + (plan.new_password.empty()
+                     ? "PASSWORD stands for the password that the application already has.\n"
+                     : "Save the password now; it is not shown again.\n");
 }
 
 std::string SetupJson(const SetupRequest& request, const SetupPlan& plan) {
-  Json json = {{"id", plan.self.id}, {"hosts", Json::array()}};
+  Json json = {{"id", plan.changes.self.id}, {"hosts", Json::array()}};
   for (const Server& server : InvitedServers(request, plan)) {
     json["hosts"].push_back(Json{{"id", server.id},
                                  {"host", server.address.host},
                                  {"command", plan.CommandFor(server)},
                                  {"secret", plan.SecretFor(server)}});
   }
+  if (!Invites(request, plan)) return Line(json) + "\n";
+  const ApplicationSettings settings = ApplicationSettingsOf(request, plan);
+  json["user"] = settings.user;
   if (!plan.new_password.empty()) json["password"] = plan.new_password;
-  if (!plan.new_password.empty() && plan.layout.redis_port != 0) json["url"] = RedisUrlOf(request, plan);
+  if (!settings.local_url.empty()) json["url"] = settings.local_url;
+  json["tls_urls"] = settings.tls_urls;
+  json["tls_ca"] = kAuthorityPath;
+  if (!settings.sentinels.empty())
+    json.update({{"sentinels", settings.sentinels}, {"master_name", settings.master_name}});
   return Line(json) + "\n";
 }
 
-std::string SetupText(const SetupRequest& request, const SetupPlan& plan) {
-  std::string text = absl::StrCat(plan.self.is_witness() ? "The witness " : "Node ", plan.self.id,
-                                  plan.files.empty() ? " was already set up" : " is set up",
-                                  plan.self.is_witness() ? ".\n" : ", with TLS and a daily backup.\n");
+std::string InvitationText(const SetupPlan& plan, const Server& server) {
+  std::string text = absl::StrCat(
+      "\nAt ", server.address.host, " (", server.is_witness() ? "the witness " : "node ", server.id,
+      "), run:\n  ", plan.CommandFor(server), "\nIt asks for this secret:\n  ", plan.SecretFor(server), "\n");
+  if (server.is_witness()) return text;
+  const std::vector<std::string> left_out =
+      CopySettings(plan.settings, plan.layout, plan.changes.self, server).left_out;
+  if (left_out.empty()) return text;
+  return absl::StrCat(text, "It does not get these settings, which belong to this host: ",
+                      absl::StrJoin(left_out, ", "), "\n");
+}
+
+std::string FormerDataText(const std::string& folder) {
+  return folder.empty() ? ""
+                        : absl::StrCat("Its former data is in ", folder,
+                                       "; delete that once you have checked the pair.\n");
+}
+
+std::string SetupText(const SetupRequest& request, const SetupPlan& plan, const std::string& former_data) {
+  const Server& self = plan.changes.self;
+  std::string text = absl::StrCat(self.is_witness() ? "The witness " : "Node ", self.id,
+                                  plan.changes.files.empty() ? " was already set up" : " is set up",
+                                  self.is_witness() ? ".\n" : ", with TLS and a daily backup.\n");
+  if (plan.changes.data) {
+    absl::StrAppend(
+        &text, "It has the data of the backup. Options that you had added by hand are not in a backup.\n",
+        FormerDataText(former_data));
+  }
+  if (plan.is_secret_added)
+    absl::StrAppend(&text, "It also keeps the secret of another pair. If that is gone, delete its line in ",
+                    kSecretPath, ".\n");
   if (plan.is_secret_unchecked) text += "Its secret is not checked yet, because this host reaches no node.\n";
-  for (const Server& server : InvitedServers(request, plan)) {
-    absl::StrAppend(&text, "\nAt ", server.address.host, " (", server.is_witness() ? "the witness " : "node ",
-                    server.id, "), run:\n  ", plan.CommandFor(server), "\nIt asks for this secret:\n  ",
-                    plan.SecretFor(server), "\n");
-  }
-  if (!plan.new_password.empty() && plan.layout.redis_port != 0) {
-    absl::StrAppend(&text, "\nThe application connects to this URL. Save it now; it is not shown again:\n  ",
-                    RedisUrlOf(request, plan), "\n");
-  } else if (!plan.new_password.empty()) {
-    absl::StrAppend(&text, "\nThe application connects to ", plan.self.address.Url(Transport::kTls),
-                    " or another node with this token. Save it now; it is not shown again:\n  ",
-                    plan.new_password,
-                    "\nIt must trust the certificate that this command prints:\n  lamppost secret authority ",
-                    kSecretPath, "\n");
-  }
+  for (const Server& server : InvitedServers(request, plan)) text += InvitationText(plan, server);
+  if (Invites(request, plan)) absl::StrAppend(&text, "\n", ApplicationText(request, plan));
   return text + "\nWhen all hosts are set up, check at a node:\n  lamppost health --wait 1m\n";
+}
+
+bool NeedsJoinAtPeer(const RestorePlan& plan) {
+  return plan.peer && plan.changes.data && !plan.changes.data->backup.empty();
+}
+
+std::string RestoreText(const RestorePlan& plan, const std::string& former_data) {
+  const std::string& id = plan.changes.self.id;
+  if (!plan.changes.data) {
+    return absl::StrCat(id, " already belongs to the same pair as ", plan.peer->id,
+                        ", so nothing was changed. To begin a restore, leave out --join.\n");
+  }
+  if (!NeedsJoinAtPeer(plan)) {
+    return absl::StrCat(id, plan.peer ? " copies the backup.\n" : " has the backup.\n",
+                        FormerDataText(former_data), "\nCheck the pair:\n  lamppost health --wait 1h\n");
+  }
+  return absl::StrCat(
+      id, " has the backup, and serves it once ", plan.peer->id, " has given up the old data.\n",
+      FormerDataText(former_data), "\nAt ", plan.peer->address.host, " (node ", plan.peer->id,
+      "), run:\n  lamppost restore --join\nIf that host is lost, run here:\n  lamppost setup --replace ",
+      plan.peer->id, "=ADDRESS\n");
+}
+
+int ReportRefusal(Context* context, const absl::Status& refusal) {
+  return context->ReportUsage(absl::StrCat(refusal.message(), ". Nothing was changed."));
 }
 
 }  // namespace
 
 int RunSetup(Context* context) {
-  if (geteuid() != 0) return context->ReportUsage("setup installs a service; run it as root, or with sudo");
-  const passwd* const user = getpwnam(kServiceUser);
-  if (user == nullptr || access("/run/systemd/system", F_OK) != 0)
-    return context->ReportUsage("setup needs systemd and the installed package; see docs/packages.md");
-  const uid_t service = user->pw_uid;
+  const auto host = OpenRealHost(context);
+  if (!host.ok()) return context->ReportUsage(host.status().message());
   const SetupRequest& request = context->arguments().setup;
-  RealSetupHost host(context);
-  const absl::StatusOr<SetupPlan> plan = PlanSetup(request, &host);
-  if (!plan.ok())
-    return context->ReportUsage(absl::StrCat(plan.status().message(), ". Nothing was changed."));
-
-  // The archive does not bring the folder, and the service must be able to enter it with any umask.
-  if (mkdir(kSettingsFolder, 0755) == 0) chmod(kSettingsFolder, 0755);
-  for (const SetupFile& file : plan->files) {
-    if (const absl::Status status = InstallFile(file, service); !status.ok()) return context->Report(status);
-  }
-  const absl::Status started = StartUnits(*plan);
+  const absl::StatusOr<SetupPlan> plan = PlanSetup(request, host->get());
+  if (!plan.ok()) return ReportRefusal(context, plan.status());
+  const absl::StatusOr<std::string> former_data = Install(plan->changes, plan->secret);
+  if (!former_data.ok()) return context->Report(former_data.status());
+  const absl::Status started = StartUnits(plan->changes, plan->secret);
   // Also after a failed start, because no later run knows the new password.
   const bool is_json = context->arguments().format == OutputFormat::kJson;
-  context->Print(is_json ? SetupJson(request, *plan) : SetupText(request, *plan));
-  if (started.ok()) return kExitDone;
-  return context->Report(absl::UnavailableError(
-      absl::StrCat("the settings are written, but the server does not run (", started.message(),
-                   "); read 'journalctl -u ", plan->Unit(), "', and run setup again")));
+  context->Print(is_json ? SetupJson(request, *plan) : SetupText(request, *plan, *former_data));
+  return started.ok() ? kExitDone : context->Report(started);
+}
+
+int RunRestore(Context* context) {
+  const auto host = OpenRealHost(context);
+  if (!host.ok()) return context->ReportUsage(host.status().message());
+  const absl::StatusOr<RestorePlan> plan = PlanRestore(context->arguments().restore, host->get());
+  if (!plan.ok()) return ReportRefusal(context, plan.status());
+  const absl::StatusOr<std::string> former_data = Install(plan->changes, plan->secret);
+  if (!former_data.ok()) return context->Report(former_data.status());
+  const absl::Status started = StartUnits(plan->changes, plan->secret);
+  const Json json = {
+      {"id", plan->changes.self.id}, {"former_data", *former_data}, {"needs_join", NeedsJoinAtPeer(*plan)}};
+  const bool is_json = context->arguments().format == OutputFormat::kJson;
+  context->Print(is_json ? Line(json) + "\n" : RestoreText(*plan, *former_data));
+  return started.ok() ? kExitDone : context->Report(started);
 }
 
 }  // namespace lamppost::cli

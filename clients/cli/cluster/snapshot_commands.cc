@@ -1,19 +1,24 @@
-// The commands snapshot save, verify and restore.
+// The commands snapshot save, rotate, verify and restore.
+#include <filesystem>
+#include <fstream>
 #include <memory>
 #include <string>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/time.h"
+#include "absl/time/clock.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/files.h"
+#include "clients/cli/io/program.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/admin_client.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
+#include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/restore.h"
 
 namespace lamppost::cli {
@@ -114,11 +119,13 @@ std::string KeysText(const kv::SnapshotFacts& facts) {
   return absl::StrCat(facts.header.state.keys, facts.header.state.keys == 1 ? " key" : " keys");
 }
 
-int RunSave(Context* context) {
-  const std::string& file = context->arguments().snapshot.file;
-  if (IsStandardOutput(file) && context->io().out_kind == OutputKind::kTerminal)
-    return context->ReportUsage(
-        "a snapshot is binary, but stdout is a terminal; redirect it, or name a file");
+struct SavedSnapshot {
+  kv::SnapshotFacts facts;
+  std::string node;  // host:port.
+};
+
+// Reports a failure, and then returns its exit code.
+int Save(Context* context, const std::string& file, SavedSnapshot* saved) {
   const auto output = AtomicFile::Create(file);
   if (!output.ok()) return context->ReportUsage(output.status().message());
   FileReceiver receiver(context, output->get());
@@ -127,11 +134,61 @@ int RunSave(Context* context) {
   if (!result.ok()) return context->Report(FailureOf(result));
   const absl::StatusOr<kv::SnapshotFacts> facts = receiver.Finish();
   if (!facts.ok()) return context->Report(facts.status());
-  Json json = FactsJson(*facts, file);
-  json["node"] = result.node;
-  return PrintFacts(context, *facts, json,
-                    absl::StrCat("saved ", KeysText(*facts), " of node ", Printable(facts->header.node_id),
-                                 " to ", file, ", ", facts->bytes, " bytes\n"));
+  *saved = {*facts, result.node};
+  return kExitDone;
+}
+
+int PrintSaved(Context* context, const SavedSnapshot& saved, const std::string& file) {
+  const kv::SnapshotFacts& facts = saved.facts;
+  Json json = FactsJson(facts, file);
+  json["node"] = saved.node;
+  return PrintFacts(context, facts, json,
+                    absl::StrCat("saved ", KeysText(facts), " of node ", Printable(facts.header.node_id),
+                                 " to ", file, ", ", facts.bytes, " bytes\n"));
+}
+
+int RunSave(Context* context) {
+  const std::string& file = context->arguments().snapshot.file;
+  if (IsStandardOutput(file) && context->io().out_kind == OutputKind::kTerminal)
+    return context->ReportUsage(
+        "a snapshot is binary, but stdout is a terminal; redirect it, or name a file");
+  SavedSnapshot saved;
+  const int exit_code = Save(context, file, &saved);
+  return exit_code == kExitDone ? PrintSaved(context, saved, file) : exit_code;
+}
+
+// Deletes old backups before it runs the command, so that a command that keeps failing does not fill the
+// disk.
+int Rotate(Context* context, const std::filesystem::path& folder) {
+  const SnapshotArguments& arguments = context->arguments().snapshot;
+  const std::string unnamed = folder / "incoming";  // The name depends on the number of keys.
+  SavedSnapshot saved;
+  if (const int exit_code = Save(context, unnamed, &saved); exit_code != kExitDone) return exit_code;
+  const std::string file = folder / kv::BackupName(absl::Now(), saved.facts.header.state.keys);
+  if (const absl::Status status = RenameDurably(unnamed, file); !status.ok()) return context->Report(status);
+  PrintSaved(context, saved, file);
+  std::error_code ignored;
+  for (const std::string& old : kv::SurplusBackups(folder, file, static_cast<size_t>(arguments.keep)))
+    std::filesystem::remove(old, ignored);
+  if (arguments.command.empty()) return kExitDone;
+  const bool names_file = absl::StrContains(arguments.command, "$1") ||
+                          absl::StrContains(arguments.command, "${1") ||
+                          absl::StrContains(arguments.command, "$@");
+  if (RunToItsEnd({"/bin/sh", "-c", arguments.command + (names_file ? "" : " \"$1\""), "sh", file}).ok())
+    return kExitDone;
+  // The command can contain a password.
+  return context->Report(absl::FailedPreconditionError(
+      "the backup is saved, but the command that gets it has failed; check LAMPPOST_BACKUP_COMMAND"));
+}
+
+int RunRotate(Context* context) {
+  const std::filesystem::path folder =
+      std::filesystem::absolute(context->arguments().snapshot.file).lexically_normal();
+  const int exit_code = Rotate(context, folder);
+  std::error_code ignored;
+  if (exit_code == kExitDone) std::filesystem::remove(folder / kv::kBackupFailedFile, ignored);
+  if (exit_code != kExitDone) std::ofstream(folder / kv::kBackupFailedFile).close();
+  return exit_code;
 }
 
 // Shows the progress of reading a file.
@@ -184,7 +241,7 @@ std::string JoinAdvice(const kv::SnapshotFacts& facts, const kv::RestorePlan& pl
                       "): stop that node, and start this one at its address\n");
 }
 
-int RunRestore(Context* context) {
+int RunRestoreDirectory(Context* context) {
   const SnapshotArguments& arguments = context->arguments().snapshot;
   kv::RestorePlan plan;
   plan.file = arguments.file;
@@ -222,10 +279,12 @@ int RunSnapshot(Context* context) {
   switch (context->arguments().snapshot.action) {
     case SnapshotAction::kSave:
       return RunSave(context);
+    case SnapshotAction::kRotate:
+      return RunRotate(context);
     case SnapshotAction::kVerify:
       return RunVerify(context);
     case SnapshotAction::kRestore:
-      return RunRestore(context);
+      return RunRestoreDirectory(context);
   }
   return kExitUsage;
 }

@@ -9,6 +9,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/time/time.h"
 #include "clients/cli/setup/layout.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
@@ -165,6 +166,8 @@ class FindingSearch {
     if (findings_.empty()) ForEachAnswer(&FindingSearch::FindUnreadyFailover);
     if (findings_.empty()) FindImpairedPeers();
     FindWrongClocks();
+    FindDifferingSettings();
+    ForEachAnswer(&FindingSearch::FindLateBackup);
     ForEachAnswer(&FindingSearch::FindWarnings);
     return std::move(findings_);
   }
@@ -375,22 +378,39 @@ class FindingSearch {
     }
   }
 
+  void FindDifferingSettings() {
+    std::set<std::string> differences;
+    for (const Report& report : cluster_.reports())
+      differences.insert(report.peer->differences().begin(), report.peer->differences().end());
+    if (differences.empty()) return;
+    Add({absl::StrCat("clients would notice a fail-over, because ", absl::StrJoin(differences, ", and ")),
+         "Give all nodes the same options and users before you stop one; see 'Change an option' in "
+         "docs/two-hosts.md.",
+         Verdict::Level::kNeedsAttention});
+  }
+
+  void FindLateBackup(const kv::v1::StatusResponse& status) {
+    const kv::v1::BackupStatus& backup = status.backup();
+    if (!backup.failed() && !backup.overdue()) return;
+    const std::string& id = status.node_id();
+    Add({backup.failed() ? absl::StrCat("the latest backup of ", id, " has failed")
+         : backup.has_saved()
+             ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ", BackupTime(backup), ")")
+             : absl::StrCat("the first backup of ", id, " is overdue"),
+         absl::StrCat("At the host of ", id,
+                      ", read 'journalctl -u lamppost-backup', and run 'systemctl enable --now "
+                      "lamppost-backup.timer' and 'systemctl start lamppost-backup'."),
+         Verdict::Level::kNeedsAttention});
+  }
+
   void FindWarnings(const kv::v1::StatusResponse& status) {
     const std::string& id = status.node_id();
     const auto warn = [this](std::string text, std::string advice) {
-      Add({std::move(text), std::move(advice), /*is_danger=*/false});
+      Add({std::move(text), std::move(advice), Verdict::Level::kSafe});
     };
     if (!status.set_aside().empty()) {
       warn(id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
            "Check its disk, and run 'lamppost rescue'; see 'Damage' in docs/operations.md.");
-    }
-    const auto has_other_limit = [&redis = status.redis()](const kv::v1::StatusResponse* other) {
-      return other->has_redis() && (other->redis().maxmemory_bytes() != redis.maxmemory_bytes() ||
-                                    other->redis().maxmemory_policy() != redis.maxmemory_policy());
-    };
-    if (status.has_redis() && absl::c_any_of(cluster_.answers(), has_other_limit)) {
-      warn("the nodes limit their data differently, so a fail-over can evict keys or reject writes",
-           "Give all nodes the same --redis-maxmemory and --redis-maxmemory-policy.");
     }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
       warn(absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
@@ -469,15 +489,26 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
   return is_complete ? text + ", and nothing is lost" : text;
 }
 
+bool IsInSentence(const Verdict& verdict, const Verdict::Finding& finding) {
+  return &finding == &verdict.findings.front() ||
+         (verdict.level == Verdict::Level::kNeedsAttention && finding.level == verdict.level);
+}
+
 std::string WriteSentence(const ClusterPicture& cluster, const Verdict& verdict, const NodeNames& serving,
                           const NodeNames& waiting) {
-  const std::string first = verdict.findings.empty() ? "" : verdict.findings.front().text;
-  if (verdict.level == Verdict::Level::kSafe) {
-    return absl::StrCat("Served and safe: ", DescribeSafety(cluster, serving),
-                        first.empty() ? "" : "; however, ", first, ".");
+  std::vector<std::string> clauses;
+  for (const Verdict::Finding& finding : verdict.findings) {
+    if (IsInSentence(verdict, finding)) clauses.push_back(finding.text);
   }
-  return absl::StrCat(verdict.level == Verdict::Level::kUnsafe ? "Served, but not safe: " : "Not served: ",
-                      first, first.empty() ? "" : "; ", DescribeService(cluster, serving, waiting), ".");
+  if (verdict.level == Verdict::Level::kSafe) {
+    clauses.insert(clauses.begin(), DescribeSafety(cluster, serving));
+    return absl::StrCat("Served and safe: ", absl::StrJoin(clauses, "; however, "), ".");
+  }
+  clauses.push_back(DescribeService(cluster, serving, waiting));
+  return absl::StrCat(verdict.level == Verdict::Level::kNeedsAttention ? "Served, but needs attention: "
+                      : verdict.level == Verdict::Level::kUnsafe       ? "Served, but not safe: "
+                                                                       : "Not served: ",
+                      absl::StrJoin(clauses, "; "), ".");
 }
 
 }  // namespace
@@ -509,9 +540,9 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   verdict.findings = FindingSearch(&cluster).Run();
   const bool has_two_primaries = cluster.IsPair() && serving.size() > 1;
   if (!serving.empty()) {
-    verdict.level = has_two_primaries || std::ranges::any_of(verdict.findings, &Verdict::Finding::is_danger)
-                        ? Verdict::Level::kUnsafe
-                        : Verdict::Level::kSafe;
+    verdict.level = has_two_primaries ? Verdict::Level::kUnsafe : Verdict::Level::kSafe;
+    for (const Verdict::Finding& finding : verdict.findings)
+      verdict.level = std::max(verdict.level, finding.level);
   }
   verdict.sentence = WriteSentence(cluster, verdict, serving, waiting);
   verdict.serving.assign(serving.begin(), serving.end());
@@ -519,15 +550,21 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   return verdict;
 }
 
+std::string BackupTime(const kv::v1::BackupStatus& backup) {
+  return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(backup.saved().seconds()),
+                          absl::UTCTimeZone());
+}
+
 ExitCode ExitCodeOf(const Verdict& verdict) {
   if (verdict.level == Verdict::Level::kSafe) return kExitDone;
+  if (verdict.level == Verdict::Level::kNeedsAttention) return kExitNeedsAttention;
   if (verdict.level == Verdict::Level::kUnknown) return kExitFailed;
   return verdict.level == Verdict::Level::kUnsafe ? kExitUnsafe : kExitNotServed;
 }
 
 std::string FormatSentence(const Verdict& verdict, Colour colour) {
   const Style style = verdict.level == Verdict::Level::kSafe     ? Style::kGood
-                      : verdict.level == Verdict::Level::kUnsafe ? Style::kBusy
+                      : verdict.level <= Verdict::Level::kUnsafe ? Style::kBusy
                                                                  : Style::kBad;
   return Styled(Printable(verdict.sentence), style, colour) + "\n";
 }
@@ -535,8 +572,7 @@ std::string FormatSentence(const Verdict& verdict, Colour colour) {
 std::string FormatVerdict(const Verdict& verdict, Colour colour) {
   std::string lines = FormatSentence(verdict, colour);
   for (const Verdict::Finding& finding : verdict.findings) {
-    const bool is_in_sentence = &finding == &verdict.findings.front();
-    absl::StrAppend(&lines, is_in_sentence ? "" : Printable("Also, " + finding.text + ". "),
+    absl::StrAppend(&lines, IsInSentence(verdict, finding) ? "" : Printable("Also, " + finding.text + ". "),
                     Printable(finding.advice), "\n");
   }
   return lines;
@@ -545,8 +581,10 @@ std::string FormatVerdict(const Verdict& verdict, Colour colour) {
 Json VerdictJson(const Verdict& verdict) {
   Json findings = Json::array();
   for (const Verdict::Finding& finding : verdict.findings)
-    findings.push_back({{"text", finding.text}, {"advice", finding.advice}, {"danger", finding.is_danger}});
-  return {{"served", verdict.level == Verdict::Level::kSafe || verdict.level == Verdict::Level::kUnsafe},
+    findings.push_back({{"text", finding.text},
+                        {"advice", finding.advice},
+                        {"danger", finding.level == Verdict::Level::kUnsafe}});
+  return {{"served", verdict.level <= Verdict::Level::kUnsafe},
           {"safe", verdict.level == Verdict::Level::kSafe},
           {"sentence", verdict.sentence},
           {"findings", std::move(findings)},

@@ -23,18 +23,19 @@ struct NodeStatus {
 };
 
 struct Verdict {
-  // kUnknown: the caller has asked only a witness.
-  enum class Level { kSafe, kUnsafe, kNotServed, kUnknown };
+  // From best to worst. kNeedsAttention: the nodes are in sync, but their settings differ, or a backup is
+  // late. kUnknown: the caller has asked only a witness.
+  enum class Level { kSafe, kNeedsAttention, kUnsafe, kNotServed, kUnknown };
 
   struct Finding {
-    std::string text;       // A clause, such as "the disk of B is full".
-    std::string advice;     // Whole sentences.
-    bool is_danger = true;  // False: it needs attention, but the cluster can be safe.
+    std::string text;              // A clause, such as "the disk of B is full".
+    std::string advice;            // Whole sentences.
+    Level level = Level::kUnsafe;  // The best verdict that it allows.
   };
 
   Level level = Level::kNotServed;
-  // The level, the first finding, and which nodes serve. Like the findings, it repeats texts of the nodes, so
-  // escape it for a terminal.
+  // The level, the first finding or all that need attention, and which nodes serve. Like the findings, it
+  // repeats texts of the nodes, so escape it for a terminal.
   std::string sentence;
   std::vector<Finding> findings;  // The most urgent first.
   // The ids of the nodes that run the application's commands, and of those whose clients wait for a
@@ -46,6 +47,9 @@ struct Verdict {
 // Judges a member that has not answered by the reports of its peers, and ignores the answer of a witness.
 // REQUIRES: `nodes` is not empty.
 Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
+
+// Returns when the newest backup was saved, such as "2027-01-31 23:59 UTC".
+std::string BackupTime(const kv::v1::BackupStatus& backup);
 
 ExitCode ExitCodeOf(const Verdict& verdict);
 // Returns the sentence as a line.

@@ -54,16 +54,26 @@ TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
             "A serves.");
 }
 
-TEST_F(VerdictTest, NamesAReachedLimitOfTheDataAndLimitsThatDiffer) {
+TEST_F(VerdictTest, NamesAReachedLimitOfTheData) {
   const auto sentence_with = [&](const std::string& of_a) {
     return Sentence(
         {Answer('A', "B", in_sync_ + " redis { " + of_a + " }"), Answer('B', "A", in_sync_ + " redis {}")});
   };
   EXPECT_EQ(sentence_with("maxmemory_reached: true"),
             "Served, but not safe: the data of A has reached its limit, so writes fail with OOM; A serves.");
-  for (const char* option : {"maxmemory_bytes: 1", "maxmemory_policy: 'allkeys-lru'"})
-    EXPECT_THAT(sentence_with(option),
-                ::testing::HasSubstr("however, the nodes limit their data differently"));
+}
+
+TEST_F(VerdictTest, NamesAllThatNeedsAttentionUnlessThereIsADanger) {
+  const std::string differences = "differences: ['one', 'two']";
+  const Verdict verdict =
+      JudgeCluster({Answer('A', "B", in_sync_, differences),
+                    Answer('B', "A", in_sync_ + " backup { failed: true }", differences)});
+  EXPECT_EQ(verdict.sentence,
+            "Served, but needs attention: clients would notice a fail-over, because one, and two; the latest "
+            "backup of B has failed; A serves.");
+  EXPECT_EQ(ExitCodeOf(verdict), kExitNeedsAttention);
+  EXPECT_EQ(Sentence({Answer('A', "B", "backup { overdue: true }", kLost)}),
+            "Served, but not safe: B is down or cut off; A serves.");
 }
 
 TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {

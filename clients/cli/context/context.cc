@@ -15,6 +15,7 @@
 #include "clients/cli/io/text_output.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/security/secret.h"
 #include "services/security/tls.h"
 
 namespace lamppost::cli {
@@ -104,12 +105,20 @@ client::ClientOptions Context::MakeOptions() {
 absl::Status Context::OpenSecurity() {
   const SecurityArguments& security = arguments_.security;
   if (security.transport == Transport::kPlainText || arguments_.verb == Verb::kSecret ||
-      arguments_.verb == Verb::kTls)
+      arguments_.verb == Verb::kTls || arguments_.verb == Verb::kSetup || arguments_.verb == Verb::kRestore)
     return absl::OkStatus();
-  const absl::StatusOr<security::ClientMaterial> material = security::ReadClientFiles(security.files);
+  absl::StatusOr<security::ClientMaterial> material = security::ReadClientFiles(security.files);
   if (!material.ok()) return material.status();
-  const absl::StatusOr<std::string> token = ReadToken(security);
+  absl::StatusOr<std::string> token = ReadToken(security);
   if (!token.ok()) return token.status();
+  if (!security.secret_file.empty()) {
+    const absl::StatusOr<security::Secrets> secrets = security::ReadSecretFile(security.secret_file);
+    const absl::StatusOr<std::string> authorities =
+        secrets.ok() ? security::AuthoritiesOf(*secrets) : secrets.status();
+    if (!authorities.ok()) return authorities.status();
+    material->authorities = *authorities;
+    if (token->empty() && security.files.certificate.empty()) token = secrets->front().AdminToken();
+  }
   const bool is_one_of_several = IsAboutFunctions(arguments_.verb) && arguments_.functions.servers.size() > 1;
   // The credentials start gRPC's threads. They must not take the signals that a command waits for later.
   sigset_t ending, before;

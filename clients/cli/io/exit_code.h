@@ -15,6 +15,7 @@ enum ExitCode : int {
   kExitCopyDiffers = 7,      // An import or export has listed keys or features that will not work the same.
   kExitUnsafe = 8,           // The cluster serves, but is not safe.
   kExitNotServed = 9,        // The cluster does not serve.
+  kExitNeedsAttention = 10,  // The cluster serves, but the settings of its nodes differ, or a backup is late.
 };
 
 }  // namespace lamppost::cli

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <fstream>
 #include <memory>
 #include <utility>
@@ -275,6 +276,17 @@ absl::Status AtomicFile::Commit() {
     close(directory);
   }
   return absl::OkStatus();
+}
+
+absl::Status RenameDurably(const std::string& from, const std::string& to) {
+  const int folder =
+      open(std::filesystem::absolute(to).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const bool is_renamed = folder >= 0 && rename(from.c_str(), to.c_str()) == 0 && fsync(folder) == 0;
+  const std::string reason = std::strerror(errno);
+  if (folder >= 0) close(folder);
+  if (is_renamed) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+                   absl::StrCat("cannot rename ", from, " to ", to, ": ", reason));
 }
 
 absl::StatusOr<std::string> ReadStream(const std::string& name, std::istream* in) {

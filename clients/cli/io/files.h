@@ -74,6 +74,10 @@ class AtomicFile {
   bool committed_ = false;
 };
 
+// Renames a file or folder within its folder, and waits until the new name is on disk. FAILED_PRECONDITION
+// (FILE_NOT_WRITTEN).
+absl::Status RenameDurably(const std::string& from, const std::string& to);
+
 // The size limit of ReadStream and ReadFile: enough for the largest value, also in base64.
 inline constexpr size_t kInputBytesMax = 48 << 20;
 

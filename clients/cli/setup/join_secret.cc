@@ -6,6 +6,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "services/security/access.h"
 
@@ -17,8 +18,9 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
   if (absl::StatusOr<security::Secret> secret = security::Secret::Parse(parts[0]); secret.ok()) {
     std::string details;
     const bool is_decoded = parts.size() > 1 && absl::WebSafeBase64Unescape(parts[1], &details);
-    const std::pair<std::string, std::string> split = absl::StrSplit(details, absl::MaxSplits('\n', 1));
-    const JoinSecret parsed{*std::move(secret), split.first, split.second};
+    std::vector<std::string> fields = absl::StrSplit(details, absl::MaxSplits('\0', 3));
+    fields.resize(4);
+    const JoinSecret parsed{*std::move(secret), fields[0], fields[1], fields[2], fields[3]};
     if (is_decoded && parsed.Text() == text) return parsed;
   }
   return absl::InvalidArgumentError(
@@ -28,7 +30,8 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
 
 std::string JoinSecret::Text() const {
   constexpr size_t kChecksumDigits = 8;
-  const std::string details = absl::StrCat(command, "\n", access);
+  const std::string details =
+      absl::StrJoin({command, access, settings, backup_settings}, std::string(1, '\0'));
   const std::string hash = security::TokenHash::Of(details).Text();
   return absl::StrCat(secret.Text(), ".", absl::WebSafeBase64Escape(details), ".",
                       hash.substr(hash.size() - kChecksumDigits));

@@ -1,7 +1,7 @@
 // The text that one `lamppost setup` prints, and that `lamppost setup --join` asks for at another host.
 //
 // It has three parts, separated by dots: the secret, the details in base64url, and a checksum of the details.
-// The details are a line with the command, and then the access file.
+// The details are the other members of JoinSecret, separated by NUL.
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_JOIN_SECRET_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_JOIN_SECRET_H_
 
@@ -22,7 +22,10 @@ struct JoinSecret {
 
   security::Secret secret;
   std::string command;  // Layout::Command of the printing host, which the joining host compares with its own.
-  std::string access = {};  // The content of the access file. Empty for a witness.
+  // These three are empty for a witness.
+  std::string access = {};           // The content of the access file.
+  std::string settings = {};         // The lines that the new node adds to its settings.
+  std::string backup_settings = {};  // The content of backup.env.
 };
 
 }  // namespace lamppost::cli

@@ -73,6 +73,15 @@ absl::StatusOr<Layout> Layout::Parse(const std::vector<std::string>& hosts, absl
   return layout;
 }
 
+absl::StatusOr<Layout> Layout::WithAddress(const std::string& id, const std::string& address) const {
+  const auto text_of = [&](const Server& server) {
+    return server.id == id ? address : server.address.HostPort();
+  };
+  std::vector<std::string> hosts;
+  for (const Server& node : nodes) hosts.push_back(text_of(node));
+  return Parse(hosts, witness ? text_of(*witness) : "", redis_port, is_pair);
+}
+
 std::vector<Server> Layout::Servers() const {
   std::vector<Server> servers = nodes;
   if (witness) servers.push_back(*witness);

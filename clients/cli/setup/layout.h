@@ -22,6 +22,9 @@ struct Server {
   Address address;
 
   bool is_witness() const { return id == kWitnessId; }
+  // Where its own host reaches it.
+  Address LocalAddress() const { return {AddressScheme::kHttps, "127.0.0.1", address.port}; }
+  std::string Unit() const { return "lamppost-kv@" + id; }
 };
 
 struct Layout {
@@ -30,6 +33,9 @@ struct Layout {
   // addresses do not fit the shape.
   static absl::StatusOr<Layout> Parse(const std::vector<std::string>& hosts, absl::string_view witness,
                                       int redis_port, bool is_pair);
+
+  // Returns this layout with another address for a node or the witness. Errors as for Parse.
+  absl::StatusOr<Layout> WithAddress(const std::string& id, const std::string& address) const;
 
   // Returns the nodes, and then the witness.
   std::vector<Server> Servers() const;

@@ -9,93 +9,21 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "clients/cli/setup/settings.h"
+#include "clients/cli/setup/installation.h"
+#include "clients/cli/setup/restore_plan.h"
+#include "services/common/networks.h"
+#include "services/common/text.h"
 #include "services/security/access.h"
 
 namespace lamppost::cli {
 namespace {
 
-constexpr char kDataFolder[] = "/var/lib/lamppost";
-constexpr char kPortSetting[] = "LAMPPOST_KV_PORT";
-constexpr char kPeersSetting[] = "LAMPPOST_KV_PEERS";
-constexpr char kPairSetting[] = "LAMPPOST_KV_PAIR";
-constexpr char kRedisPortSetting[] = "LAMPPOST_KV_REDIS_PORT";
-constexpr char kWitnessSetting[] = "LAMPPOST_KV_WITNESS";
-// Marks the settings whose --peers are all nodes, in the order of their ids.
-constexpr char kSettingsMark[] = "# Written by 'lamppost setup'.";
-
-template <typename... Parts>
-absl::Status Refusal(const Parts&... parts) {
-  return absl::FailedPreconditionError(absl::StrCat(parts...));
-}
-
-std::string SettingsPathOf(absl::string_view id) {
-  return absl::StrCat(kSettingsFolder, "/kv-", id, ".env");
-}
-
-// The settings of the server that this host already has.
-struct Installation {
-  std::string id;
-  std::string text;
-  Settings settings;
-};
-
-absl::StatusOr<std::optional<Installation>> FindInstallation(SetupHost* host) {
-  std::optional<Installation> found;
-  for (const std::string& name : host->List(kSettingsFolder)) {
-    absl::string_view id = name;
-    if (!absl::ConsumePrefix(&id, "kv-") || !absl::ConsumeSuffix(&id, ".env")) continue;
-    const std::string text = host->Read(SettingsPathOf(id)).value_or("");
-    if (found || !absl::StrContains(text, kSettingsMark)) {
-      return Refusal(SettingsPathOf(id),
-                     " belongs to a node that was set up by hand; go on by hand, or run "
-                     "'systemctl disable --now lamppost-kv@",
-                     id, "' and move that file away");
-    }
-    found = Installation{std::string(id), text, ParseSettings(text)};
-  }
-  return found;
-}
-
-absl::StatusOr<Layout> LayoutOf(Installation node) {
-  int redis_port = 0;
-  if (!absl::SimpleAtoi(node.settings[kRedisPortSetting], &redis_port)) redis_port = 0;
-  bool is_pair = false;
-  if (!absl::SimpleAtob(node.settings[kPairSetting], &is_pair)) is_pair = false;
-  const absl::StatusOr<Layout> layout =
-      Layout::Parse(absl::StrSplit(node.settings[kPeersSetting], ',', absl::SkipEmpty()),
-                    node.settings[kWitnessSetting], redis_port, is_pair);
-  if (!layout.ok()) return Refusal("cannot use ", SettingsPathOf(node.id), ": ", layout.status().message());
-  return layout;
-}
-
-std::string ServerSettings(const Layout& layout, const Server& self) {
-  std::string text = absl::StrCat(kSettingsMark, " You can add each option of lamppost-kv(8).\n");
-  const auto add = [&text](const char* name, const auto& value) {
-    absl::StrAppend(&text, name, "=", value, "\n");
-  };
-  add(kPortSetting, self.address.port);
-  add("LAMPPOST_KV_SECRET_FILE", kSecretPath);
-  if (self.is_witness()) return text + "# A witness takes no backups.\nLAMPPOST_KV_BACKUP_DIR=\n";
-  std::vector<std::string> peers;
-  for (const Server& node : layout.nodes) peers.push_back(node.address.Url(Transport::kTls));
-  add("LAMPPOST_KV_ACCESS_FILE", kAccessPath);
-  add(kPeersSetting, absl::StrJoin(peers, ","));
-  add("LAMPPOST_KV_CLOCK", "hybrid");
-  // Also with a witness, so that its removal leaves a pair.
-  if (layout.is_pair) add(kPairSetting, "true");
-  if (layout.redis_port != 0) add(kRedisPortSetting, layout.redis_port);
-  if (layout.witness) add(kWitnessSetting, layout.witness->address.Url(Transport::kTls));
-  return text;
-}
-
-std::string ClientSettings(const SetupPlan& plan) {
-  const std::string issued =
-      absl::StrCat("/run/lamppost/kv-", plan.self.id, "/", security::kIssuedFolder, "/");
-  return absl::StrCat("# The defaults of root's lamppost command, and of the daily backup.\n",
-                      "LAMPPOST_NODE=", plan.LocalAddress().Url(Transport::kTls), "\n",
-                      "LAMPPOST_TLS_CA=", issued, security::kAuthoritiesFile, "\n",
-                      "LAMPPOST_TOKEN_FILE=", issued, security::kAdminTokenFile, "\n");
+absl::Status RefuseLoss(const std::string& survivor, const std::string& lost) {
+  return Refusal(survivor, " does not serve, so it may lack writes that only ", lost, " had. If ", lost,
+                 " has only just failed, or the witness is down, wait until ", survivor,
+                 " serves. Otherwise bring ", lost,
+                 " back with its disk, or accept the loss with 'lamppost hand-over --force ", survivor,
+                 "' at ", survivor, ". Then run this command again");
 }
 
 // Makes one plan. Each step relies on the members that the steps before it have set.
@@ -104,19 +32,24 @@ class Planner {
   Planner(const SetupRequest& request, SetupHost* host) : request_(request), host_(host) {}
 
   absl::StatusOr<SetupPlan> Run() {
-    for (const auto step : {&Planner::ReadLayout, &Planner::FindSelf, &Planner::CheckInstallation,
-                            &Planner::CheckPorts, &Planner::CheckHostsOfNewCluster, &Planner::GetSecret,
-                            &Planner::GetUsers, &Planner::CheckCluster, &Planner::CheckSecretOfWitness}) {
+    for (const auto step :
+         {&Planner::ReadLayout, &Planner::ReadReplacement, &Planner::FindSelf, &Planner::CheckInstallation,
+          &Planner::CheckOptions, &Planner::CheckPorts, &Planner::CheckHostsOfNewCluster, &Planner::GetSecret,
+          &Planner::ReadBackup, &Planner::GetUsers, &Planner::ComposeSettings, &Planner::CheckCluster,
+          &Planner::CheckSecretOfWitness, &Planner::CheckReplacement, &Planner::ConfirmRestore}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
-    SetupPlan plan{layout_,
-                   self_,
-                   {*secret_, layout_.Command(), access_},
-                   new_password_,
-                   !host_->HasAddress(self_.address.host),
-                   is_secret_unchecked_};
-    AddFiles(&plan);
-    AddCommands(&plan);
+    SetupPlan plan{{self_}, layout_,   *secret_,
+                   access_, settings_, host_->Read(kBackupSettingsPath).value_or(copied_backup_settings_)};
+    plan.new_password = new_password_;
+    plan.names_ids = !host_->HasAddress(self_.address.host);
+    plan.is_secret_unchecked = is_secret_unchecked_;
+    plan.is_secret_new = is_secret_new_;
+    plan.is_secret_added = is_secret_added_;
+    if (changes_members_) plan.changes.replaced = replaced_;
+    if (backup_) plan.changes.data = ExchangeFor(self_.id, ParseSettings(settings_), request_.backup);
+    if (absl::Status status = AddFiles(&plan.changes.files); !status.ok()) return status;
+    AddCommands(&plan.changes.commands);
     return plan;
   }
 
@@ -138,6 +71,24 @@ class Planner {
     if (!layout.ok()) return layout.status();
     layout_ = *std::move(layout);
     return absl::OkStatus();
+  }
+
+  absl::Status ReadReplacement() {
+    if (request_.replaced.empty()) return absl::OkStatus();
+    const std::vector<std::string> parts = absl::StrSplit(request_.replaced, absl::MaxSplits('=', 1));
+    const std::vector<Server> servers = layout_.Servers();
+    const auto lost = std::ranges::find(servers, parts[0], &Server::id);
+    if (lost == servers.end())
+      return Refusal("there is no host ", parts[0],
+                     "; name the lost one by its id, as in --replace A=10.0.0.4");
+    if (lost->id == installed_->id)
+      return Refusal("this host is ", lost->id, "; run the command at a remaining node");
+    if (!lost->is_witness()) replaced_ = *lost;
+    old_address_ = lost->address;
+    if (parts.size() == 1) return absl::OkStatus();
+    absl::StatusOr<Layout> layout = layout_.WithAddress(lost->id, parts[1]);
+    if (layout.ok()) layout_ = *std::move(layout);
+    return layout.status();
   }
 
   absl::Status FindSelf() {
@@ -187,13 +138,35 @@ class Planner {
           "'lamppost load'");
     }
     if (layout_.witness) before->witness = layout_.witness;
-    if (before->Command() != layout_.Command()) {
-      return Refusal("this host is already set up with '", command_before,
-                     "', and setup can only add or move "
-                     "the witness; for other changes, see docs/operations.md");
+    changes_witness_ = before->Command() != command_before;
+    const auto url_of = [](const Server& node) { return node.address.Url(Transport::kTls); };
+    const auto [old_node, new_node] = std::ranges::mismatch(before->nodes, layout_.nodes, {}, url_of, url_of);
+    if (!changes_witness_ && old_node != before->nodes.end() && new_node != layout_.nodes.end() &&
+        new_node->id != self_.id) {
+      old_address_ = std::exchange(old_node->address, new_node->address);
+      replaced_ = *new_node;
     }
-    changes_witness_ = command_before != layout_.Command();
-    return absl::OkStatus();
+    if (before->Command() == layout_.Command()) return absl::OkStatus();
+    return Refusal("this host is already set up with '", command_before,
+                   "', and setup can only add the witness, or replace one other host at a time; for other "
+                   "changes, see docs/operations.md");
+  }
+
+  absl::Status CheckOptions() {
+    if (!request_.secret_file.empty() && !request_.joins && request_.backup.empty())
+      return Refusal("--secret-file requires --join or --restore");
+    const bool has_redis_option =
+        request_.sentinel_port != 0 || !request_.sentinel_name.empty() || !request_.plain_text_from.empty();
+    if (has_redis_option && layout_.redis_port == 0)
+      return Refusal("the options for Redis require --redis-port");
+    if (request_.sentinel_port != 0 &&
+        (request_.sentinel_port == layout_.redis_port || request_.sentinel_port == self_.address.port))
+      return Refusal("--redis-sentinel-port needs a port of its own, such as 26379");
+    if (!request_.sentinel_name.empty() && !IsName(request_.sentinel_name, /*bytes_max=*/128))
+      return Refusal("--redis-sentinel-name: use at most 128 characters of A-Z a-z 0-9 . _ -");
+    if (request_.plain_text_from.empty()) return absl::OkStatus();
+    const absl::Status status = Networks::Parse(request_.plain_text_from).status();
+    return status.ok() ? status : Refusal("--redis-plain-text-from: ", status.message());
   }
 
   // A host that joins may bring the disk of its predecessor. The node checks that it belongs to the cluster.
@@ -202,7 +175,12 @@ class Planner {
       absl::string_view id = name;
       const std::string path = absl::StrCat(kDataFolder, "/", name);
       if (!absl::ConsumePrefix(&id, "kv-") || host_->List(path).empty()) continue;
-      if (request_.joins && id == self_.id && !self_.is_witness()) continue;
+      if (request_.joins && id == self_.id && !self_.is_witness()) {
+        has_own_data_ = true;
+        continue;
+      }
+      if (id != self_.id && absl::StrContains(id, '.')) continue;  // Was set aside.
+      if (id == self_.id && !request_.backup.empty()) continue;
       return Refusal(
           path, " has the data of an earlier installation; move it to another folder",
           id == self_.id && !self_.is_witness() ? ", or add --join if its cluster still runs" : "");
@@ -210,21 +188,22 @@ class Planner {
     return absl::OkStatus();
   }
 
+  absl::Status CheckPort(int port, absl::string_view advice) {
+    const absl::Status status = host_->CheckPortIsFree(port);
+    if (status.ok()) return status;
+    return Refusal(status.message(), "; 'ss -ltnp sport = ", port, "' shows by which program. ", advice);
+  }
+
   absl::Status CheckPorts() {
     if (installed_) {
       const auto secrets = security::ParseSecrets(host_->Read(kSecretPath).value_or(""));
-      const Address local{AddressScheme::kHttps, "127.0.0.1", self_.address.port};
-      if (secrets.ok() && host_->AskServer(local, secrets->front()).ok()) return absl::OkStatus();
+      if (secrets.ok() && host_->AskServer(self_.LocalAddress(), secrets->front()).ok())
+        return absl::OkStatus();
     }
-    const auto check = [this](int port, absl::string_view advice) {
-      const absl::Status status = host_->CheckPortIsFree(port);
-      if (status.ok()) return status;
-      return Refusal(status.message(), "; 'ss -ltnp sport = ", port, "' shows by which program. ", advice);
-    };
     const absl::Status status =
-        check(self_.address.port, "Stop it, or name another port at all hosts, as in HOST:8100");
+        CheckPort(self_.address.port, "Stop it, or name another port at all hosts, as in HOST:8100");
     if (!status.ok() || self_.is_witness() || layout_.redis_port == 0) return status;
-    return check(layout_.redis_port, "If that is your Redis, move it first: see docs/two-hosts.md");
+    return CheckPort(layout_.redis_port, "If that is your Redis, move it first: see docs/two-hosts.md");
   }
 
   absl::StatusOr<bool> IsListening(const Server& server) {
@@ -245,22 +224,25 @@ class Planner {
       if (!*is_listening || server.is_witness()) continue;
       return Refusal("a server already runs at ", server.address.HostPort(),
                      ". If it is a node of this cluster, "
-                     "'lamppost setup' there prints the command for this host. Otherwise, free that port");
+                     "'lamppost setup --replace ",
+                     self_.id, "=", self_.address.host,
+                     "' there prints the command for this host. Otherwise, free that port");
     }
     return absl::OkStatus();
   }
 
   absl::Status GetSecret() {
-    security::Secrets present;
     if (const std::optional<std::string> text = host_->Read(kSecretPath)) {
       absl::StatusOr<security::Secrets> parsed = security::ParseSecrets(*text);
       if (!parsed.ok()) return Refusal("cannot use ", kSecretPath, ": ", parsed.status().message());
-      present = *std::move(parsed);
+      present_secrets_ = *std::move(parsed);
     }
     if (request_.joins) {
-      if (absl::Status status = AskForSecret(present); !status.ok()) return status;
-    } else if (!present.empty()) {
-      secret_ = present.front();
+      if (absl::Status status = AskForSecret(); !status.ok()) return status;
+    } else if (!request_.secret_file.empty()) {
+      if (absl::Status status = ReadOldSecret(); !status.ok()) return status;
+    } else if (!present_secrets_.empty()) {
+      secret_ = present_secrets_.front();
     } else if (installed_) {
       return Refusal(kSecretPath,
                      " is missing; 'lamppost setup' at another node prints the command for this host");
@@ -268,14 +250,15 @@ class Planner {
       absl::StatusOr<security::Secret> made = security::Secret::Make();
       if (!made.ok()) return made.status();
       secret_ = *std::move(made);
+      is_secret_new_ = true;
     }
-    if (secret_->is_for_witness() == self_.is_witness()) return absl::OkStatus();
+    if (secret_->is_for_witness() == self_.is_witness()) return CheckPresentSecrets();
     return Refusal(self_.is_witness()
                        ? "the witness must not get the secret of the nodes; its own begins with lpw_"
                        : "a node cannot use the secret of the witness; its own begins with lps_");
   }
 
-  absl::Status AskForSecret(const security::Secrets& present) {
+  absl::Status AskForSecret() {
     const absl::StatusOr<std::string> text = host_->AskUserForSecret();
     if (!text.ok()) return text.status();
     absl::StatusOr<JoinSecret> given = JoinSecret::Parse(*text);
@@ -285,15 +268,52 @@ class Planner {
                      " --join', which differs from this command; ",
                      "use the command and the secret that 'lamppost setup' prints at a node");
     }
-    if (!present.empty() && std::ranges::count(present, given->secret) == 0) {
-      return Refusal(kSecretPath, " already has another secret. If no cluster uses that one any more, run ",
-                     "'systemctl stop lamppost-kv@", self_.id, "; mv ", kSecretPath,
-                     " /root/old.secret', and then this command again",
-                     self_.is_witness() ? ". To share a witness, see docs/operations.md" : "");
-    }
     secret_ = given->secret;
     access_ = given->access;
+    if (installed_) return absl::OkStatus();
+    copied_settings_ = given->settings;
+    copied_backup_settings_ = given->backup_settings;
     return absl::OkStatus();
+  }
+
+  // Takes a copy of a node's secret file, or the text for --join.
+  absl::Status ReadOldSecret() {
+    const absl::StatusOr<std::string> text = host_->AskUserForSecret();
+    if (!text.ok()) return text.status();
+    const absl::StatusOr<JoinSecret> for_join = JoinSecret::Parse(*text);
+    const auto secrets = for_join.ok() ? security::Secrets{for_join->secret} : security::ParseSecrets(*text);
+    if (!secrets.ok()) return Refusal("cannot use ", request_.secret_file, ": ", secrets.status().message());
+    secret_ = secrets->front();
+    return absl::OkStatus();
+  }
+
+  // A witness can serve several pairs, such as a lost one and its successor.
+  absl::Status CheckPresentSecrets() {
+    if (present_secrets_.empty() || std::ranges::count(present_secrets_, *secret_) > 0)
+      return absl::OkStatus();
+    is_secret_added_ = self_.is_witness() && present_secrets_.front().is_for_witness() &&
+                       present_secrets_.size() < security::kWitnessSecretsMax;
+    if (is_secret_added_) return absl::OkStatus();
+    return Refusal(kSecretPath, " already has another secret. If no cluster uses that one any more, run ",
+                   "'systemctl stop ", self_.Unit(), "; mv ", kSecretPath,
+                   " /root/old.secret', and then this command again");
+  }
+
+  // An installation is either that of an interrupted run, or belongs to a pair that needs `lamppost restore`.
+  absl::Status ReadBackup() {
+    if (request_.backup.empty()) return absl::OkStatus();
+    if (installed_) {
+      const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
+      const auto is_running_peer = [this](const Server& node) {
+        return node.id != self_.id && host_->AskServer(node.address, *secret_).ok();
+      };
+      if ((own.ok() && !own->is_new) || std::ranges::any_of(layout_.nodes, is_running_peer))
+        return Refusal("this host is already set up; to return its pair to a backup, run 'lamppost restore ",
+                       request_.backup, "'");
+    }
+    absl::StatusOr<BackupFacts> backup = ReadBackupFor(layout_, request_.backup, host_);
+    if (backup.ok()) backup_ = *std::move(backup);
+    return backup.status();
   }
 
   absl::Status GetUsers() {
@@ -303,6 +323,10 @@ class Planner {
     if (!present && installed_)
       return Refusal(kAccessPath,
                      " is missing; 'lamppost setup' at another node prints the command for this host");
+    if (!present && backup_ && !backup_->users.empty()) {
+      access_ = backup_->users;
+      return security::AccessList::Parse(access_).status();
+    }
     if (present && !installed_ && request_.joins && *present != access_)
       return Refusal(kAccessPath, " has other users than the cluster; move it away");
     std::string password;
@@ -322,6 +346,28 @@ class Planner {
     return Refusal(kAccessPath, " already has another password; to replace it, see docs/security.md");
   }
 
+  absl::Status ComposeSettings() {
+    if (self_.is_witness()) {
+      settings_ = installed_ ? installed_->text : ServerSettings(layout_, self_);
+      return absl::OkStatus();
+    }
+    settings_ = installed_ ? WithLayout(installed_->text, layout_)
+                           : ServerSettings(layout_, self_) + copied_settings_;
+    const std::string sentinel_port = request_.sentinel_port == 0 ? "" : absl::StrCat(request_.sentinel_port);
+    for (const auto& [name, value] : {std::pair(kSentinelPortSetting, sentinel_port),
+                                      {kSentinelNameSetting, request_.sentinel_name},
+                                      {kPlainTextSetting, request_.plain_text_from}}) {
+      if (!value.empty()) settings_ = WithSetting(settings_, name, value);
+    }
+    const std::string port_text = ParseSettings(settings_)[kSentinelPortSetting];
+    int port = 0;
+    if (!absl::SimpleAtoi(port_text, &port))
+      return request_.sentinel_name.empty() ? absl::OkStatus()
+                                            : Refusal("--redis-sentinel-name requires --redis-sentinel-port");
+    if (installed_ && installed_->settings[kSentinelPortSetting] == port_text) return absl::OkStatus();
+    return CheckPort(port, "If that is your Redis Sentinel, turn it off first");
+  }
+
   // One node that answers proves the secret. A replaced host must not depend on more, because others may be
   // down, too.
   absl::Status CheckCluster() {
@@ -332,6 +378,10 @@ class Planner {
       if (const auto is_listening = IsListening(*layout_.witness); !is_listening.ok())
         return is_listening.status();
     }
+    // Behind NAT, the address of this host may still lead to its predecessor.
+    if (!installed_ && host_->AskServer(self_.address, *secret_).ok())
+      return Refusal(self_.id, " answers at ", self_.address.HostPort(),
+                     ", which is another host; switch it off first");
     std::vector<std::string> failures;
     for (const Server& node : layout_.nodes) {
       if (node.id == self_.id) continue;
@@ -343,7 +393,8 @@ class Planner {
       if (facts->id == node.id && facts->is_pair == layout_.is_pair &&
           facts->serves_redis == (layout_.redis_port != 0) &&
           (changes_witness_ || facts->has_witness == layout_.witness.has_value())) {
-        return absl::OkStatus();
+        const bool starts_empty = !installed_ && !has_own_data_;
+        return starts_empty && facts->MayLackWrites() ? RefuseLoss(node.id, self_.id) : absl::OkStatus();
       }
       return Refusal("the node at ", node.address.HostPort(),
                      " has another order of the hosts, shape, witness or Redis "
@@ -369,35 +420,89 @@ class Planner {
                    absl::StrJoin(failures, "; "), "); 'lamppost setup' at a node prints the current one");
   }
 
+  // A node that has never met the lost one has no member to remove. At the further nodes of a cluster, the
+  // secret proves that the first one has removed it.
+  absl::Status CheckReplacement() {
+    if (!replaced_ || request_.joins) return absl::OkStatus();
+    const std::string& id = replaced_->id;
+    const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
+    if (!own.ok())
+      return Refusal(self_.id, " does not run; start it with 'lamppost setup', and then try again");
+    if (own->reached_peers.contains(id) || host_->AskServer(old_address_, *secret_).ok()) {
+      return Refusal(id, " answers at ", old_address_.HostPort(),
+                     ", and setup replaces only a node that is off; to move it, switch it off first");
+    }
+    const absl::StatusOr<bool> is_listening = IsListening(*replaced_);
+    if (!is_listening.ok()) return is_listening.status();
+    if (*is_listening)
+      return Refusal("a server already runs at ", replaced_->address.HostPort(), "; stop it");
+    if (own->MayLackWrites()) return RefuseLoss(self_.id, id);
+    changes_members_ = own->peers.contains(id) || !own->peers.contains("");
+    return host_->Confirm(absl::StrCat(
+        "A new host at ", replaced_->address.host, " will take the place of ", id, ". The old ", id,
+        " must stay off, and its data can never return.\n",
+        layout_.witness ? "" : absl::StrCat("Writes that only ", id, " had, as after a cut, are lost.\n")));
+  }
+
+  absl::Status ConfirmRestore() {
+    if (!backup_) return absl::OkStatus();
+    return host_->Confirm(DescribeRestore(request_.backup, *backup_) + "The old hosts must stay off.\n");
+  }
+
   // The settings come last, because they mark the host as set up. After an interruption, the next run finds
   // the earlier files, and keeps them.
-  void AddFiles(SetupPlan* plan) {
+  absl::Status AddFiles(std::vector<SetupFile>* files) {
     using Reader = SetupFile::Reader;
     const auto add = [&](const std::string& path, std::string text, Reader reader) {
-      if (!host_->Read(path)) plan->files.push_back({path, std::move(text), reader});
+      if (!host_->Read(path)) files->push_back({path, std::move(text), reader});
     };
+    const auto add_for_installation = [&](const std::string& path, std::string text, Reader reader) {
+      if (!installed_ || !host_->Read(path)) files->push_back({path, std::move(text), reader});
+    };
+    if (is_secret_added_)
+      files->push_back({kSecretPath, absl::StrCat(*host_->Read(kSecretPath), "\n", secret_->Text(), "\n"),
+                        Reader::kService});
     add(kSecretPath, secret_->Text() + "\n", Reader::kService);
-    if (!self_.is_witness()) add(kAccessPath, access_, Reader::kService);
-    if (!installed_ || !host_->Read(kClientSettingsPath))
-      plan->files.push_back({kClientSettingsPath, ClientSettings(*plan), Reader::kRoot});
-    add(SettingsPathOf(self_.id), ServerSettings(layout_, self_), Reader::kEveryone);
-    if (!changes_witness_) return;
-    const std::string url = layout_.witness->address.Url(Transport::kTls);
-    plan->files.push_back(
-        {SettingsPathOf(self_.id), WithSetting(installed_->text, kWitnessSetting, url), Reader::kEveryone});
+    if (!self_.is_witness()) {
+      const absl::StatusOr<std::string> authority =
+          security::AuthoritiesOf(present_secrets_.empty() ? security::Secrets{*secret_} : present_secrets_);
+      if (!authority.ok()) return authority.status();
+      add(kAccessPath, access_, Reader::kService);
+      add_for_installation(kAuthorityPath, *authority, Reader::kEveryone);
+      if (!copied_backup_settings_.empty()) add(kBackupSettingsPath, copied_backup_settings_, Reader::kRoot);
+    }
+    add_for_installation(kClientSettingsPath, ClientSettings(self_), Reader::kRoot);
+    if (!installed_ || installed_->text != settings_)
+      files->push_back({SettingsPathOf(self_.id), settings_, Reader::kEveryone});
+    return absl::OkStatus();
+  }
+
+  // The survivor of a pair takes the new address from its changed members, so that it goes on serving.
+  bool NeedsRestart() const {
+    if (!installed_) return false;
+    Settings before = installed_->settings, after = ParseSettings(settings_);
+    if (layout_.is_pair && changes_members_) before[kPeersSetting] = after[kPeersSetting];
+    return std::ranges::any_of(after,
+                               [&](const auto& setting) { return before[setting.first] != setting.second; });
   }
 
   // A unit is started only when its node may serve, so a start must not wait: the other hosts come later. A
   // restart waits, so that the user does not stop the other node too early.
-  void AddCommands(SetupPlan* plan) const {
-    if (changes_witness_) plan->commands.push_back({"systemctl", "restart", plan->Unit()});
-    plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "--no-block", plan->Unit()});
+  void AddCommands(std::vector<std::vector<std::string>>* commands) const {
+    if (NeedsRestart()) {
+      commands->push_back({"systemctl", "restart", self_.Unit()});
+      if (replaced_) commands->back().push_back("--no-block");
+    }
+    // From now on, the node reports an overdue backup.
+    if (!self_.is_witness())
+      commands->push_back({"install", "-d", "-m", "700", "-o", "lamppost", "-g", "lamppost", kBackupFolder});
+    commands->push_back({"systemctl", "enable", "--quiet", "--now", "--no-block", self_.Unit()});
     if (self_.is_witness()) return;
-    plan->commands.push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
+    commands->push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
     if (installed_) return;
     // A node refuses a backup until it has met its peers, and LamppostBackupMissing fires after an hour.
-    plan->commands.push_back({"systemd-run", "--quiet", "--timer-property=PartOf=lamppost-backup.timer",
-                              "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
+    commands->push_back({"systemd-run", "--quiet", "--timer-property=PartOf=lamppost-backup.timer",
+                         "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
   }
 
   const SetupRequest& request_;
@@ -405,9 +510,20 @@ class Planner {
   std::optional<Installation> installed_;
   Layout layout_;
   Server self_;
+  bool has_own_data_ = false;  // A host that is not set up yet has the data directory of its node.
   bool changes_witness_ = false;
+  std::optional<Server> replaced_;  // A lost node, with the address of its new host.
+  Address old_address_;             // Of that node.
+  bool changes_members_ = false;
   bool is_secret_unchecked_ = false;
+  bool is_secret_new_ = false;
+  bool is_secret_added_ = false;
+  security::Secrets present_secrets_;
   std::optional<security::Secret> secret_;
+  std::optional<BackupFacts> backup_;
+  std::string copied_settings_;  // These two are from the JoinSecret of a host that is not set up yet.
+  std::string copied_backup_settings_;
+  std::string settings_;  // The content of the server's file after this run.
   std::string access_;
   std::string new_password_;
 };
@@ -419,8 +535,9 @@ std::string SetupPlan::CommandFor(const Server& server) const {
 }
 
 std::string SetupPlan::SecretFor(const Server& server) const {
-  return server.is_witness() ? JoinSecret{secrets.secret.ForWitness(), secrets.command}.Text()
-                             : secrets.Text();
+  if (server.is_witness()) return JoinSecret{secret.ForWitness(), layout.Command()}.Text();
+  const std::string lines = CopySettings(settings, layout, changes.self, server).lines;
+  return JoinSecret{secret, layout.Command(), access, lines, backup_settings}.Text();
 }
 
 absl::StatusOr<SetupPlan> PlanSetup(const SetupRequest& request, SetupHost* host) {

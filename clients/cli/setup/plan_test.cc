@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
+#include "clients/cli/setup/restore_plan.h"
 #include "clients/cli/setup/settings.h"
 #include "services/security/access.h"
 
@@ -49,14 +50,26 @@ struct FakeHost : SetupHost {
     if (!IsLoopback(address.host) && !network->contains(address.host))
       return absl::UnavailableError("no route");
     const FakeHost& host = IsLoopback(address.host) ? *this : network->at(address.host);
-    if (host.running && !host.running->self.is_witness() &&
-        host.running->secrets.secret.ForWitness() == secret)
+    if (host.running && !host.running->changes.self.is_witness() &&
+        host.running->secret.ForWitness() == secret)
       return absl::UnauthenticatedError("unknown token");
-    if (!host.running || host.running->secrets.secret != secret)
-      return absl::UnavailableError("no handshake");
+    if (!host.running || host.running->secret != secret) return absl::UnavailableError("no handshake");
     const Layout& layout = host.running->layout;
-    return ServerFacts{host.running->self.id, layout.redis_port != 0, layout.witness.has_value(),
-                       layout.is_pair};
+    ServerFacts facts = host.state;
+    facts.id = host.running->changes.self.id;
+    facts.serves_redis = layout.redis_port != 0;
+    facts.has_witness = layout.witness.has_value();
+    facts.is_pair = layout.is_pair;
+    return facts;
+  }
+  absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) override {
+    if (!files.contains(path)) return absl::NotFoundError("no file");
+    return BackupFacts{absl::UnixEpoch(), files[path].size(), /*is_pair=*/true, files[path]};
+  }
+  std::string NewestBackup() override { return files.contains("/daily") ? "/daily" : ""; }
+  absl::Status Confirm(const std::string& lines) override {
+    shown = lines;
+    return agrees ? absl::OkStatus() : Refusal("not confirmed");
   }
   absl::StatusOr<std::string> AskUserForSecret() override { return typed; }
   absl::StatusOr<std::string> AskUserForPassword() override { return typed; }
@@ -66,7 +79,10 @@ struct FakeHost : SetupHost {
   std::map<std::string, std::string> files;
   std::set<int> ports;
   std::optional<SetupPlan> running;
+  ServerFacts state = {.id = "", .is_primary = true};  // Of the running server, besides its layout.
   std::string typed;
+  std::string shown;
+  bool agrees = true;
 };
 
 class SetupPlanTest : public ::testing::Test {
@@ -95,8 +111,8 @@ class SetupPlanTest : public ::testing::Test {
   SetupPlan Install(const std::string& name, const std::string& secret = "") {
     const SetupPlan plan = Plan(name, secret).value();
     FakeHost& host = hosts_[name];
-    for (const SetupFile& file : plan.files) host.files[file.path] = file.text;
-    host.ports = {plan.self.address.port, plan.layout.redis_port};
+    for (const SetupFile& file : plan.changes.files) host.files[file.path] = file.text;
+    host.ports = {plan.changes.self.address.port, plan.layout.redis_port};
     host.running = plan;
     return plan;
   }
@@ -120,16 +136,14 @@ class SetupPlanTest : public ::testing::Test {
 
   // Returns the text that another cluster with these addresses has printed.
   std::string ForeignSecretFor(const std::string& id) {
-    const SetupPlan other{
-        hosts_["a"].running->layout,
-        {},
-        {security::Secret::Make().value(), hosts_["a"].running->secrets.command, "app read\n"}};
+    SetupPlan other = *hosts_["a"].running;
+    other.secret = security::Secret::Make().value();
     return other.SecretFor({id, {}});
   }
 
   static std::vector<std::string> CommandsOf(const SetupPlan& plan) {
     std::vector<std::string> lines;
-    for (const auto& words : plan.commands) lines.push_back(absl::StrJoin(words, " "));
+    for (const auto& words : plan.changes.commands) lines.push_back(absl::StrJoin(words, " "));
     return lines;
   }
 
@@ -146,19 +160,20 @@ TEST_F(SetupPlanTest, NodesShareTheSecretAndThePassword) {
   Settings settings = ParseSettings(hosts_["b"].files["/etc/lamppost/kv-B.env"]);
   EXPECT_EQ(settings["LAMPPOST_KV_PEERS"], "https://a:8000,https://b:8000");
   EXPECT_EQ(settings["LAMPPOST_KV_WITNESS"], "https://w:8000");
-  EXPECT_THAT(CommandsOf(first),
-              ElementsAre(HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer"),
-                          HasSubstr("--on-active=30m systemctl start --no-block lamppost-backup")));
+  EXPECT_THAT(
+      CommandsOf(first),
+      ElementsAre(HasSubstr(kBackupFolder), HasSubstr("--no-block lamppost-kv@A"), HasSubstr("backup.timer"),
+                  HasSubstr("--on-active=30m systemctl start --no-block lamppost-backup")));
 }
 
 TEST_F(SetupPlanTest, WitnessGetsOnlyItsOwnSecretAndNoBackup) {
   const SetupPlan first = Install("a");
   EXPECT_THAT(RefusalAt("w"), HasSubstr("run the command at a node first"));
-  EXPECT_THAT(RefusalAt("w", first.secrets.Text()), HasSubstr("must not get the secret of the nodes"));
+  EXPECT_THAT(RefusalAt("w", first.SecretFor({"B", {}})), HasSubstr("must not get the secret of the nodes"));
   const std::string secret = first.SecretFor(*first.layout.witness);
   EXPECT_THAT(RefusalAt("b", secret), HasSubstr("cannot use the secret of the witness"));
   EXPECT_THAT(CommandsOf(Install("w", secret)), Not(Contains(HasSubstr("backup"))));
-  EXPECT_EQ(hosts_["w"].files[kSecretPath], first.secrets.secret.ForWitness().Text() + "\n");
+  EXPECT_EQ(hosts_["w"].files[kSecretPath], first.secret.ForWitness().Text() + "\n");
   EXPECT_FALSE(hosts_["w"].files.contains(kAccessPath));
 }
 
@@ -175,7 +190,7 @@ TEST_F(SetupPlanTest, KeptPasswordReachesTheOtherNodeAsAHash) {
 }
 
 TEST_F(SetupPlanTest, RejectsEachTruncationAndTypingErrorOfTheSecret) {
-  const std::string secret = Install("a").secrets.Text();
+  const std::string secret = Install("a").SecretFor({"B", {}});
   for (size_t i = 1; i < secret.size(); ++i) {
     std::string mistyped = secret;
     mistyped[i] = secret[i] == 'a' ? 'b' : 'a';
@@ -242,7 +257,7 @@ TEST_F(SetupPlanTest, HostBehindNatNamesItself) {
 }
 
 TEST_F(SetupPlanTest, JoinsOnlyTheClusterThatTheCommandDescribes) {
-  const std::string secret = Install("a").secrets.Text();
+  const std::string secret = Install("a").SecretFor({"B", {}});
   const std::string of_witness = hosts_["a"].running->SecretFor({kWitnessId, {}});
   EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
   const auto names_the_command =
@@ -277,11 +292,9 @@ TEST_F(SetupPlanTest, WitnessChecksItsSecretIfItReachesANode) {
   EXPECT_TRUE(Install("w", outdated).is_secret_unchecked);
   hosts_.insert(std::move(hidden));
 
-  EXPECT_THAT(RefusalAt("w", current), HasSubstr("systemctl stop lamppost-kv@W; mv /etc/lamppost/secret"));
-  hosts_["w"].ports.clear();
-  hosts_["w"].files.erase(kSecretPath);
-  Install("w", current);
-  EXPECT_EQ(hosts_["w"].files[kSecretPath], first.secrets.secret.ForWitness().Text() + "\n");
+  EXPECT_TRUE(Install("w", current).is_secret_added);
+  EXPECT_THAT(security::ParseSecrets(hosts_["w"].files[kSecretPath]).value(),
+              ElementsAre(JoinSecret::Parse(outdated)->secret, first.secret.ForWitness()));
 }
 
 TEST_F(SetupPlanTest, NodeThatHasLostItsSecretChecksTheNewOne) {
@@ -289,7 +302,7 @@ TEST_F(SetupPlanTest, NodeThatHasLostItsSecretChecksTheNewOne) {
   hosts_["b"].ports.clear();
   hosts_["b"].files.erase(kSecretPath);
   EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
-  EXPECT_EQ(RefusalAt("b", first.secrets.Text()), "");
+  EXPECT_EQ(RefusalAt("b", first.SecretFor({"B", {}})), "");
 }
 
 TEST_F(SetupPlanTest, RefusesOtherInstallations) {
@@ -307,27 +320,28 @@ TEST_F(SetupPlanTest, RefusesOtherInstallations) {
 
 TEST_F(SetupPlanTest, SecondRunWritesNothingAndKnowsTheSameSecret) {
   const SetupPlan first = InstallAll();
-  EXPECT_THAT(Install("w", first.SecretFor(*first.layout.witness)).files, IsEmpty());
+  EXPECT_THAT(Install("w", first.SecretFor(*first.layout.witness)).changes.files, IsEmpty());
   const SetupRequest same = request_;
   for (const SetupRequest& request : {same, SetupRequest()}) {
     request_ = request;
     const SetupPlan again = Install("b");
-    EXPECT_THAT(again.files, IsEmpty());
+    EXPECT_THAT(again.changes.files, IsEmpty());
     EXPECT_THAT(CommandsOf(again), Not(Contains(HasSubstr("restart"))));
     EXPECT_THAT(CommandsOf(again), Not(Contains(HasSubstr("systemd-run"))));
     EXPECT_EQ(again.layout.Command(), first.layout.Command());
-    EXPECT_EQ(again.secrets.Text(), first.secrets.Text());
+    EXPECT_EQ(again.SecretFor(first.changes.self), Install("b").SecretFor(first.changes.self));
     EXPECT_EQ(again.new_password, "");
   }
 }
 
 TEST_F(SetupPlanTest, CompletesAnInterruptedRun) {
   const SetupPlan first = Plan("a", "").value();
-  for (size_t written = 1; written < first.files.size(); ++written) {
+  for (size_t written = 1; written < first.changes.files.size(); ++written) {
     Replace("a");
-    for (size_t i = 0; i < written; ++i) hosts_["a"].files[first.files[i].path] = first.files[i].text;
-    EXPECT_EQ(Install("a").secrets.secret, first.secrets.secret);
-    EXPECT_EQ(hosts_["a"].files.size(), first.files.size());
+    for (size_t i = 0; i < written; ++i)
+      hosts_["a"].files[first.changes.files[i].path] = first.changes.files[i].text;
+    EXPECT_EQ(Install("a").secret, first.secret);
+    EXPECT_EQ(hosts_["a"].files.size(), first.changes.files.size());
   }
 }
 
@@ -338,7 +352,7 @@ TEST_F(SetupPlanTest, ReplacedFirstHostJoinsInsteadOfStartingASecondCluster) {
   hosts_.erase("w");
   EXPECT_THAT(RefusalAt("a"), HasSubstr("a server already runs at b:8000"));
   hosts_["a"].files = {{"/var/lib/lamppost/kv-A/CURRENT", ""}};
-  Install("a", Install("b").SecretFor(first.self));
+  Install("a", Install("b").SecretFor(first.changes.self));
   EXPECT_EQ(hosts_["a"].files[kSecretPath], hosts_["b"].files[kSecretPath]);
   EXPECT_EQ(hosts_["a"].files[kAccessPath], hosts_["b"].files[kAccessPath]);
 }
@@ -360,6 +374,156 @@ TEST_F(SetupPlanTest, AddsAWitnessWhileTheOtherNodeRunsAndKeepsOwnSettings) {
   EXPECT_EQ(text, before + "\nLAMPPOST_KV_WITNESS=https://w:8001\n");
   hosts_["a"].running.reset();
   EXPECT_THAT(RefusalAt("b"), HasSubstr("no other node answers"));
+}
+
+TEST_F(SetupPlanTest, OptionsForRedisReachTheOtherNodeAndCanBeAddedLater) {
+  request_.sentinel_port = 26379;
+  const std::string secret = Install("a").SecretFor({"B", {}});
+  request_.sentinel_port = 0;
+  hosts_["b"].ports = {26379};
+  EXPECT_THAT(RefusalAt("b", secret), HasSubstr("your Redis Sentinel"));
+  hosts_["b"].ports.clear();
+  Settings settings = ParseSettings(Install("b", secret).settings);
+  EXPECT_EQ(settings[kSentinelPortSetting], "26379");
+  EXPECT_EQ(settings[kPlainTextSetting], "localhost");
+  request_ = {};
+  request_.plain_text_from = "docker";
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("'docker' is not a network"));
+  request_.plain_text_from = "172.17.0.0/16";
+  EXPECT_THAT(CommandsOf(Install("b")), Contains("systemctl restart lamppost-kv@B"));
+  EXPECT_THAT(Install("b").changes.files, IsEmpty());
+}
+
+class ReplacementTest : public SetupPlanTest {
+ protected:
+  ReplacementTest() {
+    InstallAll();
+    Replace("new");
+    hosts_["b"].state.peers = {"A"};
+    request_ = {};
+    request_.replaced = "A=new";
+  }
+};
+
+TEST_F(ReplacementTest, NewHostGetsTheSettingsOfTheSurvivorWhichKeepsServing) {
+  hosts_.erase("a");
+  hosts_["b"].files[kBackupSettingsPath] = "LAMPPOST_BACKUP_COMMAND=cp $1 /mnt\n";
+  hosts_["b"].files["/etc/lamppost/kv-B.env"] +=
+      "LAMPPOST_KV_REDIS_MAXMEMORY=1GiB\nLAMPPOST_KV_REDIS_SOCKET=/run/lamppost/kv-B/redis.sock\n"
+      "LAMPPOST_KV_METRICS_LISTEN=b\nLAMPPOST_KV_REDIS_SENTINEL_ANNOUNCE=public:6379\n"
+      "LAMPPOST_KV_DATA_DIR=/srv/data\nLAMPPOST_KV_REDIS_PLAIN_TEXT_FROM=anywhere\n";
+  const SetupPlan plan = Install("b");
+  EXPECT_THAT(hosts_["b"].shown, HasSubstr("The old A must stay off"));
+  EXPECT_EQ(plan.changes.replaced.value().address.host, "new");
+  EXPECT_THAT(CommandsOf(plan), Not(Contains(HasSubstr("restart"))));
+  EXPECT_EQ(ParseSettings(plan.settings)[kPeersSetting], "https://new:8000,https://b:8000");
+  EXPECT_EQ(Install("b").SecretFor(plan.layout.nodes[0]), plan.SecretFor(plan.layout.nodes[0]));
+
+  request_ = {.hosts = {"new", "b"}, .witness = "w", .redis_port = 6379};
+  Settings settings = ParseSettings(Install("new", plan.SecretFor(plan.layout.nodes[0])).settings);
+  EXPECT_EQ(settings["LAMPPOST_KV_REDIS_MAXMEMORY"], "1GiB");
+  EXPECT_EQ(settings["LAMPPOST_KV_REDIS_SOCKET"], "/run/lamppost/kv-A/redis.sock");
+  EXPECT_EQ(settings["LAMPPOST_KV_METRICS_LISTEN"], "new");
+  EXPECT_EQ(settings[kPlainTextSetting], "anywhere");
+  EXPECT_FALSE(settings.contains("LAMPPOST_KV_REDIS_SENTINEL_ANNOUNCE"));
+  EXPECT_FALSE(settings.contains("LAMPPOST_KV_DATA_DIR"));
+  EXPECT_EQ(hosts_["new"].files[kBackupSettingsPath], hosts_["b"].files[kBackupSettingsPath]);
+}
+
+TEST_F(ReplacementTest, NeverDisplacesANodeThatAnswersAndNeverForces) {
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("A answers at a:8000"));
+  hosts_.erase("a");
+  ServerFacts& survivor = hosts_["b"].state;
+  survivor.reached_peers = {"A"};
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("A answers"));
+  survivor.reached_peers.clear();
+  hosts_["b"].agrees = false;
+  EXPECT_EQ(RefusalAt("b"), "not confirmed");
+  survivor.is_primary = false;
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("lamppost hand-over --force B"));
+
+  Replace("a");
+  request_ = {.hosts = {"a", "b"}, .witness = "w", .redis_port = 6379};
+  EXPECT_THAT(RefusalAt("a", Install("b").SecretFor({"A", {}})), HasSubstr("lamppost hand-over --force B"));
+}
+
+TEST_F(ReplacementTest, NodeThatHasNeverMetItsPeerOnlyRestarts) {
+  hosts_.erase("a");
+  hosts_["b"].state = {.id = "", .is_new = true, .peers = {""}};
+  const SetupPlan plan = Install("b");
+  EXPECT_FALSE(plan.changes.replaced);
+  EXPECT_THAT(CommandsOf(plan), Contains("systemctl restart lamppost-kv@B --no-block"));
+}
+
+TEST_F(SetupPlanTest, NewHostsGetTheUsersOfTheBackupAndCanKeepTheOldSecret) {
+  const security::Secret old = security::Secret::Make().value();
+  hosts_["a"].files["/backup"] = "app read,write " + security::TokenHash::Of("old").Text() + "\n";
+  hosts_["a"].typed = old.Text() + "\n";
+  request_.backup = "/backup";
+  EXPECT_TRUE(Plan("a", "").value().is_secret_new);
+  request_.secret_file = "/old.secret";
+  const SetupPlan plan = Install("a");
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("from 1970-01-01"), HasSubstr("give out an id again")));
+  EXPECT_EQ(plan.secret, old);
+  EXPECT_EQ(plan.changes.data.value().backup, "/backup");
+  EXPECT_TRUE(Accepts("a", "old"));
+  hosts_["a"].state.is_new = true;
+  EXPECT_EQ(RefusalAt("a"), "");
+  const SetupRequest restore = request_;
+  request_.backup = "";
+  Install("b", plan.SecretFor(plan.layout.nodes[1]));
+  EXPECT_TRUE(Accepts("b", "old"));
+  request_ = restore;
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("run 'lamppost restore /backup'"));
+}
+
+class RestorePlanTest : public SetupPlanTest {
+ protected:
+  RestorePlanTest() {
+    InstallAll();
+    for (const char* name : {"a", "b"}) {
+      hosts_[name].state = {.id = "", .cluster_id = "old"};
+      hosts_[name].files["/daily"] = "seven  ";
+    }
+  }
+
+  // Returns the backup that the host restores, "copy", "nothing", or its refusal.
+  std::string Outcome(const std::string& name, const RestoreRequest& request) {
+    const absl::StatusOr<RestorePlan> plan = PlanRestore(request, &hosts_[name]);
+    if (!plan.ok()) return std::string(plan.status().message());
+    EXPECT_THAT(plan->changes.files, IsEmpty());
+    if (!plan->changes.data) return "nothing";
+    return plan->changes.data->backup.empty() ? "copy" : plan->changes.data->backup;
+  }
+
+  const RestoreRequest join_ = {.backup = "", .joins = true};
+};
+
+TEST_F(RestorePlanTest, SecondNodeGivesUpItsDataOnlyForARestoredBackup) {
+  EXPECT_EQ(Outcome("b", join_), "nothing");
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .keys = 7, .is_new = true};
+  hosts_["b"].state.is_primary = true;
+  EXPECT_THAT(Outcome("a", join_), HasSubstr("run this command at B"));
+  for (const RestoreRequest& request : {join_, {}, {.backup = "/daily"}})
+    EXPECT_EQ(Outcome("b", request), "copy");
+  hosts_["b"].files["/other"] = "other";
+  EXPECT_THAT(Outcome("b", {.backup = "/other"}), HasSubstr("A has restored another backup"));
+
+  hosts_["b"].running.reset();  // After an interruption.
+  EXPECT_EQ(Outcome("b", join_), "copy");
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .is_primary = true};
+  EXPECT_THAT(Outcome("b", join_), HasSubstr("does not wait with a restored backup"));
+}
+
+TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {
+  hosts_["a"].agrees = false;
+  EXPECT_EQ(Outcome("a", {}), "not confirmed");
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("has 7 keys"), HasSubstr("is kept")));
+  EXPECT_THAT(Outcome("a", {.backup = "/missing"}), HasSubstr("cannot restore /missing"));
+  hosts_["a"].files.erase("/daily");
+  EXPECT_THAT(Outcome("a", {}), HasSubstr("has no backup with keys"));
+  EXPECT_THAT(Outcome("w", {}), HasSubstr("is a witness"));
 }
 
 }  // namespace

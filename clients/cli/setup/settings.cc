@@ -24,6 +24,7 @@ Settings ParseSettings(absl::string_view text) {
 }
 
 std::string WithSetting(absl::string_view text, absl::string_view name, absl::string_view value) {
+  if (ParseSettings(text)[std::string(name)] == value) return std::string(text);
   std::string result;
   for (const absl::string_view line : absl::StrSplit(absl::StripTrailingAsciiWhitespace(text), '\n')) {
     if (!ParseSettings(line).contains(std::string(name))) absl::StrAppend(&result, line, "\n");

@@ -14,6 +14,22 @@ inline constexpr char kSecretPath[] = "/etc/lamppost/secret";
 inline constexpr char kAccessPath[] = "/etc/lamppost/access";
 // Names the node of this host, its authority and its admin token.
 inline constexpr char kClientSettingsPath[] = "/etc/lamppost/client.env";
+// The authority for applications to trust.
+inline constexpr char kAuthorityPath[] = "/etc/lamppost/ca.crt";
+inline constexpr char kBackupSettingsPath[] = "/etc/lamppost/backup.env";
+inline constexpr char kDataFolder[] = "/var/lib/lamppost";
+inline constexpr char kBackupFolder[] = "/var/lib/lamppost-backups";
+
+// Of a node.
+inline constexpr char kPortSetting[] = "LAMPPOST_KV_PORT";
+inline constexpr char kPeersSetting[] = "LAMPPOST_KV_PEERS";
+inline constexpr char kPairSetting[] = "LAMPPOST_KV_PAIR";
+inline constexpr char kAwaitSetting[] = "LAMPPOST_KV_AWAIT_FIRST_SYNC";
+inline constexpr char kWitnessSetting[] = "LAMPPOST_KV_WITNESS";
+inline constexpr char kRedisPortSetting[] = "LAMPPOST_KV_REDIS_PORT";
+inline constexpr char kPlainTextSetting[] = "LAMPPOST_KV_REDIS_PLAIN_TEXT_FROM";
+inline constexpr char kSentinelPortSetting[] = "LAMPPOST_KV_REDIS_SENTINEL_PORT";
+inline constexpr char kSentinelNameSetting[] = "LAMPPOST_KV_REDIS_SENTINEL_NAME";
 
 using Settings = std::map<std::string, std::string>;
 
@@ -21,7 +37,8 @@ using Settings = std::map<std::string, std::string>;
 // last line of a name counts. Ignores all other lines.
 Settings ParseSettings(absl::string_view text);
 
-// Returns the text with one line for this name, at its end. Keeps all other lines.
+// Returns the text with this value for the name. If that is a change, its line moves to the end. Keeps all
+// other lines.
 std::string WithSetting(absl::string_view text, absl::string_view name, absl::string_view value);
 
 }  // namespace lamppost::cli

@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
+#include "absl/time/clock.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
@@ -21,6 +22,7 @@
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/monitoring/backup_metrics.h"
 #include "services/kv/server/peer_file.h"
+#include "services/kv/snapshot/backup_folder.h"
 #include "services/security/secret.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
@@ -206,6 +208,21 @@ void SetRequestLimits(const Settings& settings, ServerOptions* options) {
   if (settings.failover) options->streams_per_connection_max = kPairCallsPerConnection;
 }
 
+// The gate may be null.
+std::string AccessFileOf(const security::Gate* gate) {
+  const std::shared_ptr<const security::Policy> policy = gate == nullptr ? nullptr : gate->policy();
+  if (policy == nullptr || !policy->access()) return "";
+  std::string text;
+  for (const auto& [name, user] : policy->access()->users()) absl::StrAppend(&text, user.Text(), "\n");
+  return text;
+}
+
+void FillBackup(const BackupState& state, v1::BackupStatus* backup) {
+  if (state.saved) backup->mutable_saved()->set_seconds(absl::ToUnixSeconds(*state.saved));
+  backup->set_overdue(state.is_overdue);
+  backup->set_failed(state.has_failed);
+}
+
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
 
@@ -349,6 +366,11 @@ absl::Status Node::OpenTls() {
   return absl::OkStatus();
 }
 
+security::Gate* Node::UsersGate() const {
+  if (tls_ != nullptr) return tls_->gate();
+  return token_gate_ == nullptr ? nullptr : token_gate_->gate();
+}
+
 absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
@@ -439,13 +461,16 @@ absl::Status Node::Serve() {
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->WakeWatches(); });
   heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), faults_.get());
+  shared_settings_ =
+      std::make_unique<SharedSettings>(OptionsThatClientsNotice(settings_), UsersGate(), node_context_.get());
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
-      node_context_.get(), heartbeats_.get(),
+      node_context_.get(), heartbeats_.get(), shared_settings_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
       [this](const Identity& caller, const OwedWrites& owed) { return CheckCanVouch(caller, owed); });
   SnapshotCallsOptions snapshots;
   snapshots.cluster = settings_.cluster;
   snapshots.estimate_bytes = [this] { return storage_->EstimatedDataBytes(); };
+  snapshots.users = [this] { return AccessFileOf(UsersGate()); };
   snapshot_calls_ =
       std::make_unique<SnapshotCalls>(std::move(snapshots), node_context_.get(), storage_.get());
   TraceCallsOptions traces;
@@ -550,8 +575,8 @@ void Node::CreateRedisServer() {
   // The store, the other port and everything else have an eighth each.
   options.descriptors_max = DescriptorsMax() / 8 * 5;
   options.budget = server_->unread_answers()->budget();
-  if (token_gate_ != nullptr) options.gate = token_gate_->gate();
-  if (tls_ != nullptr) options.gate = tls_->gate();
+  options.gate = UsersGate();
+  options.plain_text_networks = settings_.redis_plain_text_networks;
   redis_server_ = std::make_shared<redis::Server>(std::move(options), tls_.get(), server_->guard());
 }
 
@@ -686,6 +711,16 @@ void Node::Poll(uint64_t now_ms) {
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
+  ShareSettings(now_ms);
+}
+
+// A peer that accepts this node's Syncs knows it as a member, and so keeps its settings.
+void Node::ShareSettings(uint64_t now_ms) {
+  const std::vector<Peer>& peers = replica_->peers();
+  for (PeerIndex i = 0; i < peers.size(); ++i) {
+    if (peers[i].link().IsReplicating() && peers[i].last_refusal() == Refusal::kNone)
+      links_->Share(i, shared_settings_->Own(), now_ms);
+  }
 }
 
 // The proxy sends the tokens of clients, so its connections accept only the peer's certificate.
@@ -796,11 +831,18 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
   return [this, lags = lag_watch_.PeerLags(*storage_), store_bytes = StoreBytes(*storage_),
           set_aside = SetAsideStores(storage_->directory()),
+          backup = ReadBackupState(settings_.backup_directory, absl::Now()),
           with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));
     for (const std::string& path : set_aside) response->add_set_aside(path);
+    if (backup) FillBackup(*backup, response->mutable_backup());
+    for (v1::PeerStatus& peer : *response->mutable_peers()) {
+      if (peer.health() == v1::HEALTH_UNREACHABLE) continue;
+      for (const std::string& text : shared_settings_->DifferencesTo(peer.node_id()))
+        peer.add_differences(text);
+    }
     if (with_activity) activity_->Fill(response->mutable_activity());
   };
 }

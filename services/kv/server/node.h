@@ -119,6 +119,8 @@ class Node : private Outbox {
       : settings_(settings), environment_(std::move(environment)) {}
   absl::Status Open();
   absl::Status OpenTls();
+  // Returns the gate of the users, or null if the node has none.
+  security::Gate* UsersGate() const;
   absl::Status OpenStorage();
   absl::Status OpenReplica();
   absl::Status Serve();
@@ -137,6 +139,7 @@ class Node : private Outbox {
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
   void ReportAlive();
   void FollowRoute();
+  void ShareSettings(uint64_t now_ms);
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
   absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;
@@ -166,6 +169,7 @@ class Node : private Outbox {
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> kv_service_;
   std::unique_ptr<HeartbeatInbox> heartbeats_;
+  std::unique_ptr<SharedSettings> shared_settings_;
   std::unique_ptr<ReplicationServiceImpl> replication_service_;
   std::unique_ptr<SnapshotCalls> snapshot_calls_;
   std::unique_ptr<TraceCalls> traces_;

@@ -12,6 +12,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
 #include "services/common/text.h"
@@ -34,6 +35,7 @@ Example, a cluster of two nodes on this machine, each of which takes writes at a
 
 For exact locks and counters, make them a pair from their first start: add --witness URL or --pair to both.)";
 
+constexpr char kDefaultSentinelName[] = "mymaster";
 constexpr absl::Duration kDurationMax = absl::Hours(24 * 365);
 
 // The command line as given.
@@ -46,8 +48,10 @@ struct Flags {
   std::string cluster = "lamppost";
   std::string durability = "sync";
   bool pair = false;
+  bool await_first_sync = false;
   int redis_port = -1;                // -1: not given.
   std::string redis_socket;           // Empty: not given.
+  std::string redis_plain_text_from;  // Empty: not given.
   int redis_threads = 0;              // 0: not given.
   std::string failover_timeout;       // Empty: not given.
   std::string redis_command_timeout;  // Empty: not given.
@@ -90,6 +94,9 @@ void DeclarePair(CLI::App* app, Flags* flags) {
          "Wait this long for a peer that may have newer writes, and then serve clients without it; at "
          "least --failover-timeout; if not given, 30s; no effect with --witness")
       ->type_name("DURATION|forever");
+  app->add_flag("--await-first-sync", flags->await_first_sync,
+                "With an empty or restored store, serve no client until the other node answers, whatever "
+                "--failover-wait is; --witness implies it");
 }
 
 void DeclareSentinel(CLI::App* app, Flags* flags) {
@@ -114,7 +121,7 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
                   "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost")
       ->type_name("DIR");
   app->add_option("--backup-dir", flags->backup_dir,
-                  "Report the time of the newest DIR/*.snapshot as a metric")
+                  "Report to health and the metrics whether the backups in DIR are overdue or have failed")
       ->type_name("DIR");
   app->add_option(
          "--durability", flags->durability,
@@ -194,6 +201,10 @@ void Declare(CLI::App* app, Flags* flags) {
   app->add_option("--redis-socket", flags->redis_socket,
                   "Also serve Redis clients at this Unix socket, for the user and the group of the node")
       ->type_name("PATH");
+  app->add_option("--redis-plain-text-from", flags->redis_plain_text_from,
+                  "With TLS, accept Redis and Sentinel clients in plain text only from this host and these "
+                  "networks, such as 172.17.0.0/16; localhost adds no network; if not given, anywhere")
+      ->type_name("NETWORK,...");
   app->add_option("--redis-threads", flags->redis_threads,
                   "Serve the sockets of Redis clients with this many threads, and their scans and reads from "
                   "disk with twice as many; if not given, one for every two processors")
@@ -364,6 +375,7 @@ absl::Status TakeRedisOptions(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
     for (const auto& [name, value] : {std::pair("--redis-command-timeout", flags.redis_command_timeout),
                                       {"--redis-maxmemory-policy", flags.redis_policy},
+                                      {"--redis-plain-text-from", flags.redis_plain_text_from},
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
     }
@@ -385,12 +397,25 @@ absl::Status TakeRedisOptions(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
+absl::Status TakePlainTextNetworks(const Flags& flags, Settings* settings) {
+  if (flags.redis_plain_text_from.empty()) return absl::OkStatus();
+  if (settings->tls.empty())
+    return UsageError("--redis-plain-text-from requires TLS: set --secret-file or --tls-cert");
+  absl::StatusOr<Networks> networks = Networks::Parse(flags.redis_plain_text_from);
+  if (!networks.ok())
+    return UsageError(absl::StrCat("--redis-plain-text-from: ", networks.status().message()));
+  settings->redis_plain_text_networks = *std::move(networks);
+  return absl::OkStatus();
+}
+
 absl::Status TakePair(const Flags& flags, Settings* settings) {
   if (!flags.pair && flags.witness.empty() && !settings->redis) {
+    if (flags.await_first_sync) return UsageError("--await-first-sync requires --pair");
     if (flags.failover_timeout.empty() && flags.failover_wait.empty()) return absl::OkStatus();
     return UsageError("--failover-timeout and --failover-wait require --pair");
   }
   FailoverOptions options;
+  options.awaits_first_sync = flags.await_first_sync;
   if (!flags.failover_timeout.empty()) {
     const absl::StatusOr<uint64_t> timeout_ms = ParseFailoverTimeoutMs(flags.failover_timeout);
     if (!timeout_ms.ok()) return timeout_ms.status();
@@ -425,7 +450,7 @@ absl::Status TakeSentinel(const Flags& flags, Settings* settings) {
   if (port == flags.redis_port || port == flags.server.port || port == flags.server.metrics_port)
     return UsageError(absl::StrCat("--redis-sentinel-port: another option already uses port ", port));
   settings->sentinel = {.host = settings->redis->host, .port = port};
-  settings->sentinel_name = flags.sentinel_name.empty() ? "mymaster" : flags.sentinel_name;
+  settings->sentinel_name = flags.sentinel_name.empty() ? kDefaultSentinelName : flags.sentinel_name;
   if (!IsName(settings->sentinel_name, /*bytes_max=*/128))
     return UsageError("--redis-sentinel-name: use at most 128 characters of A-Z a-z 0-9 . _ -");
   if (flags.sentinel_announce.empty()) return absl::OkStatus();
@@ -535,6 +560,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   if (absl::Status redis = TakeRedisOptions(flags, &settings); !redis.ok()) return redis;
+  if (absl::Status plain = TakePlainTextNetworks(flags, &settings); !plain.ok()) return plain;
   if (absl::Status pair = TakePair(flags, &settings); !pair.ok()) return pair;
   if (absl::Status sentinel = TakeSentinel(flags, &settings); !sentinel.ok()) return sentinel;
   settings.node_id = flags.id;
@@ -573,6 +599,33 @@ absl::StatusOr<Settings> Check(Flags flags) {
 }
 
 }  // namespace
+
+std::map<std::string, std::string> OptionsThatClientsNotice(const Settings& settings) {
+  const auto duration = [](uint64_t ms) { return absl::FormatDuration(absl::Milliseconds(ms)); };
+  const auto size = [](uint64_t bytes) { return absl::StrCat(bytes, " bytes"); };
+  std::map<std::string, std::string> options = {
+      {"--durability", settings.durability == Durability::kSync ? "sync" : "interval"},
+      {"--tombstone-retention", duration(settings.tombstone_retention_ms)},
+      {"--value-bytes-max", size(settings.value_bytes_max)}};
+  if (!settings.tls.access.empty() || !settings.redis_access_file.empty()) options["--access-file"] = "";
+  const std::set origins(settings.allowed_origins.begin(), settings.allowed_origins.end());
+  if (!origins.empty()) options["--allow-origins"] = absl::StrJoin(origins, ",");
+  if (!settings.redis) return options;
+  options["--redis-port"] = "";
+  if (settings.redis_command_timeout_ms != redis::kCommandTimeoutMs)
+    options["--redis-command-timeout"] = duration(settings.redis_command_timeout_ms);
+  if (settings.eviction.live_bytes_max != 0)
+    options["--redis-maxmemory"] = size(settings.eviction.live_bytes_max);
+  if (settings.eviction.policy != EvictionPolicy::kNoEviction)
+    options["--redis-maxmemory-policy"] = NameOf(settings.eviction.policy);
+  if (const auto& networks = settings.redis_plain_text_networks; networks && !networks->IsAnywhere())
+    options["--redis-plain-text-from"] = networks->Text();
+  if (!settings.sentinel) return options;
+  options["--redis-sentinel-port"] = "";
+  if (settings.sentinel_name != kDefaultSentinelName)
+    options["--redis-sentinel-name"] = settings.sentinel_name;
+  return options;
+}
 
 // Behind NAT, any address of another host may lead to this node. Only another port on loopback does not.
 absl::Status CheckPeersFitShape(const std::vector<Address>& peers, const Settings& settings) {

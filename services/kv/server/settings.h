@@ -3,6 +3,7 @@
 #define LAMPPOST_SERVICES_KV_SERVER_SETTINGS_H_
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <variant>
@@ -11,6 +12,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
+#include "services/common/networks.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/replication/replica_options.h"
 #include "services/server/server_flags.h"
@@ -25,7 +27,7 @@ struct Settings : ServerSettings {
   std::string cluster;
   std::vector<Address> peers;
   std::string data_directory;
-  std::string backup_directory;  // For BackupMetrics. May be empty.
+  std::string backup_directory;  // For the status and the metrics. May be empty.
   Durability durability = Durability::kSync;
   ClockKind clock = ClockKind::kLogical;
   uint64_t value_bytes_max = 0;
@@ -36,10 +38,11 @@ struct Settings : ServerSettings {
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
-  std::optional<Address> redis;     // Of the Redis port; port 0 selects any free port.
-  std::string redis_socket;         // The path of a Unix socket for the same clients. Empty: none.
-  std::optional<Address> sentinel;  // Of the Sentinel port. Only with `redis`.
-  std::string sentinel_name;        // These two are as in redis::SentinelOptions.
+  std::optional<Address> redis;  // Of the Redis port; port 0 selects any free port.
+  std::string redis_socket;      // The path of a Unix socket for the same clients. Empty: none.
+  std::optional<Networks> redis_plain_text_networks;  // As in redis::Options.
+  std::optional<Address> sentinel;                    // Of the Sentinel port. Only with `redis`.
+  std::string sentinel_name;                          // These two are as in redis::SentinelOptions.
   std::optional<Address> sentinel_announced;
   int redis_threads = 1;
   uint64_t redis_command_timeout_ms = 0;
@@ -50,6 +53,10 @@ struct Settings : ServerSettings {
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);
+
+// Returns the options in which a client would notice a difference between two nodes, as in
+// ShareSettingsRequest. Addresses, paths and amounts of memory belong to a host, so they are not among them.
+std::map<std::string, std::string> OptionsThatClientsNotice(const Settings& settings);
 
 // INVALID_ARGUMENT if the node belongs to a pair, and these entries of --peers name more than one other node.
 // If one of two entries may be the node's own address, only their answers can tell, so they pass.

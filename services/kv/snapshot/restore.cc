@@ -102,6 +102,8 @@ class Builder : public SnapshotSink {
     State state = header.state;
     if (plan_.new_cluster_id != 0) state.cluster_id = ClusterId::FromFinal(plan_.new_cluster_id);
     restoration_ = std::make_unique<Restoration>(identity, std::move(state), storage_);
+    // Suppose that a host of the old pair was replaced. Its record has an old address, and may bar this node.
+    if (plan_.new_cluster_id != 0 && header.state.shape == Shape::kPair) restoration_->ForgetMembers();
     return storage_->Commit(restoration_->TakeBatch(), Durability::kSync);
   }
   absl::Status Add(const std::string& key, const Version& version) override {
@@ -264,6 +266,11 @@ absl::Status Restoration::Add(const std::string& key, const Version& version) {
   // The table then knows that the key is new, and does not read it.
   if (!table_.IsBeyondAllKeys(key)) return DamagedSnapshot("its keys are not in order");
   if (absl::Status status = CheckCounter(version, snapshot_); !status.ok()) return status;
+  if (!keeps_members_ && absl::StartsWith(key, kMemberKeyPrefix)) {
+    if (const std::optional<Hash128> part = ContentHash::PartOf(key, version))
+      snapshot_.hash.Remove(key, *part);
+    return absl::OkStatus();
+  }
   staged_bytes_ += key.size() + (version.value ? version.value->bytes.size() : 0) + sizeof(Version);
   state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
   return table_.Apply(key, version, {Arrival::Way::kRestored, "", 0}).status();

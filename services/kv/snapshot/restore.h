@@ -68,6 +68,9 @@ class Restoration {
   // must outlive this object, and have each batch before the next call, because indexes span batches.
   Restoration(Identity identity, State snapshot, const StoreReader* store);
 
+  // Leaves out the membership records, so that only --peers names the members. Call it before Add.
+  void ForgetMembers() { keeps_members_ = false; }
+
   // DATA_LOSS (SNAPSHOT_DAMAGED) if the keys do not ascend or the version contradicts the state.
   absl::Status Add(const std::string& key, const Version& version);
   // Approximate size of the keys and values since the last batch.
@@ -80,10 +83,11 @@ class Restoration {
 
  private:
   const Identity identity_;
-  const State snapshot_;
+  State snapshot_;  // Its hash lacks the records that are left out.
   State state_;
   Table table_;
   size_t staged_bytes_ = 0;
+  bool keeps_members_ = true;
   bool begun_ = false;  // True once a batch has marked the store as unfinished.
 };
 

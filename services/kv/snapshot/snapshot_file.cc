@@ -45,6 +45,7 @@ std::string EncodeSnapshotHeader(const SnapshotHeader& header) {
   PutString(header.node_id, &out);
   PutVarint(header.created_unix_ms, &out);
   PutString(EncodeState(header.state), &out);
+  if (!header.users.empty()) PutString(header.users, &out);
   return out;
 }
 
@@ -60,6 +61,7 @@ absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   header.node_id = decoder.String();
   header.created_unix_ms = decoder.Varint();
   absl::StatusOr<State> state = DecodeState(decoder.String());
+  if (!decoder.Done()) header.users = decoder.String();
   if (!decoder.Done() || !state.ok() || !CheckCluster(header.cluster).ok() ||
       !CheckNodeId(header.node_id).ok()) {
     return DamagedSnapshot("its header cannot be read");

@@ -34,6 +34,7 @@ struct SnapshotHeader {
   std::string node_id;
   uint64_t created_unix_ms = 0;  // By the node's wall clock, for people.
   State state;                   // The state of the node at that moment.
+  std::string users;             // The node's access file, without comments. Empty: it has no users.
 };
 
 // After the magic and the format, the file consists of frames: kind, length, payload and checksum. Each

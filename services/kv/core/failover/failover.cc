@@ -556,6 +556,7 @@ Authority Failover::authority() const {
 // | may lack acknowledged writes             | once it has listened for its peer for wait_ms               |
 bool Failover::DoesTimerGrantClaim() const {
   if (primary() != nullptr || record_.is_forced || replica_->member_count() == 1) return true;
+  if (AwaitsFirstSync()) return false;
   const Contact* const peer = detector_.peer();
   if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replica_->me()))) return false;
   if (state_.is_in_sync) return true;
@@ -731,7 +732,7 @@ void Failover::UpdateReport() {
   const bool has_primary = is_serving || state_.role == Role::kReplica;
   const bool refuses = route_.kind == Route::Kind::kRefuse;
   const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
-                               MayStand() && !detector_.WasDeaf();
+                               MayStand() && !detector_.WasDeaf() && !AwaitsFirstSync();
   report_.Update({.state = state_,
                   .witness = witness_ ? &*witness_ : nullptr,
                   .has_primary = has_primary,

@@ -172,6 +172,7 @@ class Failover {
   Authority authority() const;
   bool DoesTimerGrantClaim() const;
   bool HasServedAloneLast() const;
+  bool AwaitsFirstSync() const { return options_.awaits_first_sync && state_.is_store_new; }
   bool HasWholeTransactions() const;
   void AcceptOrphanedParts();
   void ServeAlone();

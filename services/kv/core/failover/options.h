@@ -24,6 +24,8 @@ struct FailoverOptions {
   // How long a node without a primary and a witness waits for a peer that may have newer writes. UINT64_MAX:
   // for ever.
   uint64_t wait_ms = 30'000;
+  // A store that has neither served nor been in sync waits for ever, whatever wait_ms is.
+  bool awaits_first_sync = false;
   uint64_t drain_ms = 500;  // The time for the outstanding replies of a primary that hands over.
 
   constexpr uint64_t heartbeat_ms() const { return std::min(timeout_ms / 20, kHeartbeatMaxMs); }

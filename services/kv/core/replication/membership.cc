@@ -635,7 +635,9 @@ void Membership::EnsurePeer(const std::string& node_id, const std::string& addre
   for (Peer& peer : peers_) {
     if (peer.node_id() == node_id && !peer.is_retired()) Retire(&peer, "its address has changed");
   }
-  if (best != nullptr) return best->Reinstate();
+  // In a cluster, each member may know a node by another address. In a pair, only the survivor adds it.
+  const bool has_moved = best != nullptr && options_.shape == Shape::kPair && best->address() != address;
+  if (best != nullptr && !has_moved) return best->Reinstate();
   peers_.emplace_back(address, node_id);
 }
 

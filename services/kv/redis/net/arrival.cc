@@ -6,8 +6,8 @@
 // | kOpening   | the next hop has accepted a tunnel; back to kWaiting if that fails         |
 // | kAccepting | the member that has opened this connection as a tunnel has got the answer  |
 //
-// A client without a seat stays in kGreeting, and gets an error. A client of the Sentinel port needs no
-// route, so it leaves after kGreeting.
+// A client without a seat, or in plain text from a host that needs TLS, stays in kGreeting, and gets an
+// error. A client of the Sentinel port needs no route, so it leaves after kGreeting.
 
 #include <poll.h>
 #include <sys/socket.h>
@@ -17,6 +17,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/kv/core/store/record.h"
@@ -36,6 +37,11 @@ static_assert(3 * security::TlsScreen::kChainBytesMax / 2 < kPreambleBytesMax, "
 // The pause between two attempts doubles from the first to the second of these. A new route ends it.
 constexpr uint64_t kRetryMinMs = 10;
 constexpr uint64_t kRetryMaxMs = 500;
+
+// Redis uses the same code in its protected mode.
+constexpr absl::string_view kPlainTextError =
+    "-DENIED this node accepts no plain text from your host; connect with TLS (rediss://), or allow your "
+    "network at both nodes with --redis-plain-text-from\r\n";
 
 class Arrival final : public Channel {
  public:
@@ -114,7 +120,28 @@ class Arrival final : public Channel {
     });
   }
 
+  // Only this node knows where its client is, so a primary does not judge the clients of its replica.
+  bool MayUsePlainText() const {
+    const std::optional<Networks>& networks = port_->hub()->options.plain_text_networks;
+    if (!networks || absl::StartsWith(inbound_.peer, "unix:")) return true;
+    error_code error;
+    const asio::ip::address client = inbound_.stream->socket().remote_endpoint(error).address();
+    if (error) return false;
+    const std::string ip = client.to_string();
+    return IsLoopback(ip) || client == inbound_.stream->socket().local_endpoint(error).address() ||
+           networks->Contains(ip);
+  }
+
+  // The node reads no request, so the error reveals nothing about the client's password.
+  void RefusePlainText() {
+    port_->hub()->closing_log.Add(inbound_.peer, "it uses plain text, which --redis-plain-text-from forbids");
+    LimitGreeting();
+    inbound_.stream->Write(kPlainTextError, Then(&Arrival::Linger));
+  }
+
   void GreetClient() {
+    if (first_byte_ != kTlsHandshake && inbound_.seat != nullptr && !MayUsePlainText())
+      return RefusePlainText();
     if (first_byte_ == kTlsHandshake) inbound_.stream->UseTls(port_->tls()->https().get());
     inbound_.stream->Handshake(port_->handshakes(), Then(&Arrival::TakeCertificates));
   }

@@ -11,6 +11,7 @@
 #include <string>
 
 #include "services/common/address.h"
+#include "services/common/networks.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/session/limits.h"
@@ -38,6 +39,8 @@ struct Options {
   const Store* store = nullptr;
   security::Gate* gate = nullptr;           // Null: every client has full access.
   std::optional<SentinelOptions> sentinel;  // Unset: there is no Sentinel port.
+  // With TLS: where clients in plain text may be, besides this host. Unset: anywhere.
+  std::optional<Networks> plain_text_networks;
 
   size_t socket_threads = 1;  // Including the server's thread.
   size_t read_threads = 1;    // For scans, and for reads that need the disk.

@@ -191,6 +191,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     header.node_id = replica.me().node_id;
     header.created_unix_ms = UnixMs();
     header.state = replica.state();
+    header.users = calls_->options_.users();
     return {std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot()),
             replica.version_vector().Max(), replica.undos()};
   }

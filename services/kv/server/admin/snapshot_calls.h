@@ -22,6 +22,8 @@ struct SnapshotCallsOptions {
   std::string cluster;
   std::function<uint64_t()> estimate_bytes;  // Returns the approximate size of a snapshot. Thread-safe.
   size_t calls_max = 4;  // Concurrent calls. Beyond it: RESOURCE_EXHAUSTED (TOO_MANY_SNAPSHOTS).
+  // Returns SnapshotHeader::users. Runs on the driver's thread.
+  std::function<std::string()> users = [] { return ""; };
   // If a caller reads nothing for this long, or falls this far behind the minimum rate, the node releases its
   // snapshot, which occupies disk space, and sends no more data. The caller receives the error if it
   // continues to read within the same time again. Otherwise the node cancels the call.

@@ -10,48 +10,6 @@
 
 namespace lamppost::kv {
 
-class HeartbeatLink::Call : public grpc::ClientUnaryReactor {
- public:
-  enum class State { kRunning, kDelivered, kDisconnected, kFailed };
-
-  Call(std::shared_ptr<grpc::Channel> channel, const grpc::ByteBuffer& request, uint64_t now_ms,
-       StreamCount* streams)
-      : channel_(std::move(channel)), request_(request), began_ms_(now_ms), streams_(streams) {}
-
-  void Begin(std::shared_ptr<Call> self) {
-    // Enough for the handshakes of a new connection on a slow link.
-    context_.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(3));
-    self_ = std::move(self);
-    streams_->Add();
-    grpc::GenericStub(channel_).PrepareUnaryCall(&context_, kHeartbeatMethod, grpc::StubOptions(), &request_,
-                                                 &response_, this);
-    StartCall();
-  }
-
-  void Cancel() { context_.TryCancel(); }
-  const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
-  uint64_t began_ms() const { return began_ms_; }
-  State state() const { return state_; }
-
-  void OnDone(const grpc::Status& status) override {
-    const bool is_disconnected = status.error_code() == grpc::StatusCode::UNAVAILABLE;
-    state_ = status.ok() ? State::kDelivered : is_disconnected ? State::kDisconnected : State::kFailed;
-    StreamCount* const streams = streams_;
-    self_.reset();  // May delete this object.
-    streams->Remove();
-  }
-
- private:
-  const std::shared_ptr<grpc::Channel> channel_;
-  const grpc::ByteBuffer request_;
-  const uint64_t began_ms_;
-  StreamCount* const streams_;
-  grpc::ClientContext context_;
-  grpc::ByteBuffer response_;
-  std::shared_ptr<Call> self_;
-  std::atomic<State> state_{State::kRunning};
-};
-
 void HeartbeatLink::Send(const Heartbeat& heartbeat, uint64_t counter, uint64_t now_ms) {
   TakeResults(now_ms);
   v1::HeartbeatRequest message;
@@ -75,15 +33,15 @@ void HeartbeatLink::Send(const Heartbeat& heartbeat, uint64_t counter, uint64_t 
 
 void HeartbeatLink::TakeResults(uint64_t now_ms) {
   for (auto it = calls_.begin(); it != calls_.end();) {
-    const Call::State state = (*it)->state();
+    const PeerCall::State state = (*it)->state();
     const std::shared_ptr<grpc::Channel>& channel = (*it)->channel();
-    if (state == Call::State::kDelivered && (channel == channel_ || !channel_ || IsSilent(now_ms))) {
+    if (state == PeerCall::State::kDelivered && (channel == channel_ || !channel_ || IsSilent(now_ms))) {
       channel_ = channel;
       waiting_ms_.reset();
-    } else if (state == Call::State::kDisconnected && channel == channel_) {
+    } else if (state == PeerCall::State::kDisconnected && channel == channel_) {
       channel_.reset();
     }
-    it = state == Call::State::kRunning ? it + 1 : calls_.erase(it);
+    it = state == PeerCall::State::kRunning ? it + 1 : calls_.erase(it);
   }
 }
 
@@ -93,19 +51,20 @@ void HeartbeatLink::Begin(std::shared_ptr<grpc::Channel> channel, const grpc::By
     calls_.front()->Cancel();
     calls_.pop_front();
   }
-  const auto call = std::make_shared<Call>(std::move(channel), request, now_ms, streams_);
+  const auto call =
+      std::make_shared<PeerCall>(std::move(channel), kHeartbeatMethod, request, now_ms, streams_);
   calls_.push_back(call);
   call->Begin(call);
 }
 
 bool HeartbeatLink::IsSendingSince(uint64_t ms) const {
-  return std::ranges::any_of(calls_, [ms](const std::shared_ptr<Call>& call) {
-    return call->began_ms() <= ms && call->state() == Call::State::kRunning;
+  return std::ranges::any_of(calls_, [ms](const std::shared_ptr<PeerCall>& call) {
+    return call->began_ms() <= ms && call->state() == PeerCall::State::kRunning;
   });
 }
 
 void HeartbeatLink::Disconnect() {
-  for (const std::shared_ptr<Call>& call : calls_) call->Cancel();
+  for (const std::shared_ptr<PeerCall>& call : calls_) call->Cancel();
   calls_.clear();
   channel_.reset();
 }

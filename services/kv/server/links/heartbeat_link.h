@@ -18,6 +18,7 @@
 
 #include "grpcpp/grpcpp.h"
 #include "services/kv/core/failover/heartbeat.h"
+#include "services/kv/server/links/peer_call.h"
 #include "services/kv/server/links/stream_count.h"
 
 namespace lamppost::kv {
@@ -41,8 +42,6 @@ class HeartbeatLink {
   void Disconnect();
 
  private:
-  class Call;
-
   static constexpr uint64_t kSilenceMs = 500;     // From then on, new connections are tried.
   static constexpr uint64_t kConnectingMs = 200;  // The least time between two new connections.
   static constexpr size_t kCallsMax = 48;         // Beyond it, a new call replaces the oldest one.
@@ -56,7 +55,7 @@ class HeartbeatLink {
   std::shared_ptr<grpc::Channel> channel_;  // May be null.
   std::optional<uint64_t> waiting_ms_;      // The first call on channel_ since its latest answer.
   uint64_t next_connection_ms_ = 0;
-  std::deque<std::shared_ptr<Call>> calls_;  // The oldest first.
+  std::deque<std::shared_ptr<PeerCall>> calls_;  // The oldest first.
 };
 
 }  // namespace lamppost::kv

@@ -17,6 +17,7 @@
 #include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/slices.h"
 #include "services/security/tls.h"
+#include "services/server/message_bytes.h"
 #include "third_party/compat/grpc.h"
 
 namespace lamppost::kv {
@@ -352,9 +353,11 @@ void PeerLink::Poll(uint64_t now_ms) {
         std::make_shared<OutboundStream>(peer_, address_text_, check, node_context_, streams_);
   }
   if (target_.empty()) UseTarget(resolver_.targets()->front());
-  if (stub_ == nullptr)
-    stub_ =
-        std::make_unique<grpc::GenericStub>(MakeChannel(target_, authority_, credentials_, backoff_max_ms_));
+  if (stub_ == nullptr) {
+    channel_ = MakeChannel(target_, authority_, credentials_, backoff_max_ms_);
+    stub_ = std::make_unique<grpc::GenericStub>(channel_);
+  }
+  shared_.reset();
   new_stream->Begin(stub_.get(), new_stream);
 }
 
@@ -371,6 +374,23 @@ void PeerLink::SendHeartbeat(const Heartbeat& heartbeat) {
   heartbeats_.Send(heartbeat, node_context_->Read(), MonotonicMs());
 }
 
+// One call at a time, so that older settings never overtake newer ones.
+void PeerLink::Share(const std::shared_ptr<const v1::ShareSettingsRequest>& settings, uint64_t now_ms) {
+  constexpr uint64_t kRetryMs = 2000;
+  if (sharing_ != nullptr) {
+    const PeerCall::State state = sharing_->state();
+    const bool is_settled = state == PeerCall::State::kDelivered || now_ms < sharing_->began_ms() + kRetryMs;
+    if (state == PeerCall::State::kRunning || (settings == shared_ && is_settled)) return;
+  }
+  if (ConnectedStream() == nullptr) return;
+  shared_ = settings;
+  v1::ShareSettingsRequest request = *settings;
+  node_context_->ShowClock(request.mutable_clock());
+  sharing_ =
+      std::make_shared<PeerCall>(channel_, kShareSettingsMethod, MessageBytes(request), now_ms, streams_);
+  sharing_->Begin(sharing_);
+}
+
 std::shared_ptr<grpc::Channel> PeerLink::NewChannel(
     const std::shared_ptr<grpc::ChannelCredentials>& credentials) const {
   if (target_.empty()) return nullptr;
@@ -385,6 +405,7 @@ void PeerLink::Shutdown() {
     stream = stream_;
   }
   if (stream) stream->Cancel();
+  if (sharing_ != nullptr) sharing_->Cancel();
   heartbeats_.Disconnect();
 }
 
@@ -428,6 +449,12 @@ void PeerLinks::Send(PeerIndex peer, SyncMessage message) {
 void PeerLinks::SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat) {
   absl::MutexLock lock(&mutex_);
   if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->SendHeartbeat(heartbeat);
+}
+
+void PeerLinks::Share(PeerIndex peer, const std::shared_ptr<const v1::ShareSettingsRequest>& settings,
+                      uint64_t now_ms) {
+  absl::MutexLock lock(&mutex_);
+  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Share(settings, now_ms);
 }
 
 bool PeerLinks::IsSendingSince(uint64_t ms) {

@@ -19,6 +19,7 @@
 #include "services/kv/server/codec/sync_frames.h"
 #include "services/kv/server/links/heartbeat_link.h"
 #include "services/kv/server/links/name_resolver.h"
+#include "services/kv/server/links/shared_settings.h"
 #include "services/kv/server/links/stream_count.h"
 
 namespace lamppost::kv {
@@ -62,6 +63,8 @@ class PeerLink {
   void Send(FrameWriter message);
   void SendHeartbeat(const Heartbeat& heartbeat);
   const HeartbeatLink& heartbeats() const { return heartbeats_; }
+  // Sends the settings, unless the peer has got this object since the present stream began.
+  void Share(const std::shared_ptr<const v1::ShareSettingsRequest>& settings, uint64_t now_ms);
   // Whether the stream is connected. Thread-safe.
   bool IsConnected() { return ConnectedStream() != nullptr; }
   // Returns a channel to the address of the stream, with a connection of its own and for responses of any
@@ -94,7 +97,10 @@ class PeerLink {
   HeartbeatLink heartbeats_;
   bool has_warned_ = false;  // That the name cannot be resolved.
   std::string target_;       // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
-  std::unique_ptr<grpc::GenericStub> stub_;
+  std::shared_ptr<grpc::Channel> channel_;
+  std::unique_ptr<grpc::GenericStub> stub_;  // Of channel_.
+  std::shared_ptr<PeerCall> sharing_;  // The latest call of Share on the present stream, and its settings.
+  std::shared_ptr<const v1::ShareSettingsRequest> shared_;
 
   absl::Mutex mutex_;
   bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;
@@ -123,6 +129,9 @@ class PeerLinks {
   // Drops the message if there is no link to the peer, as the replica expects.
   void Send(PeerIndex peer, SyncMessage message);
   void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
+  // As in PeerLink.
+  void Share(PeerIndex peer, const std::shared_ptr<const v1::ShareSettingsRequest>& settings,
+             uint64_t now_ms);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);
   // For the Proxy of a pair, which has one peer. credentials: for its channels; null for plain text.

@@ -263,6 +263,15 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Heartbeat(grpc::CallbackServer
   return reactor;
 }
 
+grpc::ServerUnaryReactor* ReplicationServiceImpl::ShareSettings(grpc::CallbackServerContext* context,
+                                                                const grpc::ByteBuffer* in,
+                                                                grpc::ByteBuffer* out) {
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  const absl::Status status = settings_->Receive(*context, *in, out);
+  reactor->Finish(status.ok() ? grpc::Status::OK : node_context_->UncountedFailure(context, status));
+  return reactor;
+}
+
 void ReplicationServiceImpl::SendAnswer(LinkId link, const SyncAnswer& answer) {
   std::shared_ptr<InboundStream> stream;
   {

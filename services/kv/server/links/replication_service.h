@@ -16,16 +16,18 @@
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/links/heartbeat_inbox.h"
+#include "services/kv/server/links/shared_settings.h"
 
 namespace lamppost::kv {
 
 class InboundStream;
 
 // Implements ReplicationService. Thread-safe.
-class ReplicationServiceImpl
-    : public v1::ReplicationService::WithRawCallbackMethod_Sync<
-          v1::ReplicationService::WithRawCallbackMethod_Vouch<
-              v1::ReplicationService::WithRawCallbackMethod_Heartbeat<v1::ReplicationService::Service>>> {
+class ReplicationServiceImpl : public v1::ReplicationService::WithRawCallbackMethod_Sync<
+                                   v1::ReplicationService::WithRawCallbackMethod_Vouch<
+                                       v1::ReplicationService::WithRawCallbackMethod_Heartbeat<
+                                           v1::ReplicationService::WithRawCallbackMethod_ShareSettings<
+                                               v1::ReplicationService::Service>>>> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
@@ -36,11 +38,12 @@ class ReplicationServiceImpl
   // Returns the status of the method Vouch, unless the scrub fails. Runs on the driver's thread.
   using CheckCanVouch = std::function<absl::Status(const Identity& caller, const OwedWrites&)>;
 
-  // node_context and `heartbeats` must outlive the service.
-  ReplicationServiceImpl(NodeContext* node_context, HeartbeatInbox* heartbeats, Scrub scrub,
-                         CheckCanVouch check_can_vouch)
+  // All pointers must outlive the service.
+  ReplicationServiceImpl(NodeContext* node_context, HeartbeatInbox* heartbeats, SharedSettings* settings,
+                         Scrub scrub, CheckCanVouch check_can_vouch)
       : node_context_(node_context),
         heartbeats_(heartbeats),
+        settings_(settings),
         scrub_(std::move(scrub)),
         check_can_vouch_(std::move(check_can_vouch)) {}
 
@@ -50,6 +53,8 @@ class ReplicationServiceImpl
                                   grpc::ByteBuffer* out) override;
   grpc::ServerUnaryReactor* Heartbeat(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                       grpc::ByteBuffer* out) override;
+  grpc::ServerUnaryReactor* ShareSettings(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
+                                          grpc::ByteBuffer* out) override;
 
   // Sends an answer on a link, if it still exists.
   void SendAnswer(LinkId link, const SyncAnswer& answer);
@@ -62,6 +67,7 @@ class ReplicationServiceImpl
 
   NodeContext* const node_context_;
   HeartbeatInbox* const heartbeats_;
+  SharedSettings* const settings_;
   const Scrub scrub_;
   const CheckCanVouch check_can_vouch_;
   // Limits how far callers can move the clock, because without TLS every caller can claim to be a member.

@@ -1,34 +1,23 @@
 #include "services/kv/server/monitoring/backup_metrics.h"
 
-#include <sys/stat.h>
-
-#include <algorithm>
-#include <ctime>
-#include <filesystem>
-#include <system_error>
+#include "absl/time/clock.h"
+#include "services/kv/snapshot/backup_folder.h"
 
 namespace lamppost::kv {
-namespace {
-
-time_t NewestBackupTime(const std::string& directory) {
-  time_t newest = 0;
-  std::error_code error;
-  for (std::filesystem::directory_iterator it(directory, error), end; it != end; it.increment(error)) {
-    struct stat file {};
-    if (it->path().extension() != ".snapshot" || stat(it->path().c_str(), &file) != 0) continue;
-    if (S_ISREG(file.st_mode) && file.st_size > 0) newest = std::max(newest, file.st_mtime);
-  }
-  return newest;
-}
-
-}  // namespace
 
 MetricFamilies BackupMetrics::Collect() const {
-  MetricFamilyBuilder family(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_seconds",
-                             "When the newest backup was saved, in seconds since 1970; 0: there is none.");
-  if (!directory_.empty()) family.Add(static_cast<double>(NewestBackupTime(directory_)));
+  MetricFamilyBuilder saved(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_seconds",
+                            "When the newest backup was saved, in seconds since 1970; 0: there is none.");
+  MetricFamilyBuilder failed(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_failed",
+                             "1 if the latest attempt to save a backup or to pass it on has failed.");
+  if (!directory_.empty()) {
+    const BackupState state = ReadBackupState(directory_, absl::Now()).value_or(BackupState());
+    saved.Add(static_cast<double>(absl::ToUnixSeconds(state.saved.value_or(absl::UnixEpoch()))));
+    failed.Add(state.has_failed ? 1 : 0);
+  }
   MetricFamilies families;
-  family.MoveTo(&families);
+  saved.MoveTo(&families);
+  failed.MoveTo(&families);
   return families;
 }
 

@@ -15,7 +15,7 @@ namespace lamppost::kv {
 // Thread-safe.
 class BackupMetrics : public prometheus::Collectable {
  public:
-  // With an empty name, the metric has no series. A missing or unreadable directory has no backups.
+  // With an empty name, the metrics have no series. A missing or unreadable directory has no backups.
   explicit BackupMetrics(std::string directory) : directory_(std::move(directory)) {}
 
   MetricFamilies Collect() const override;

@@ -1,0 +1,109 @@
+// The questions that `lamppost setup` and `lamppost restore` ask, and the changes that they plan.
+#ifndef LAMPPOST_CLIENTS_CLI_SETUP_HOST_H_
+#define LAMPPOST_CLIENTS_CLI_SETUP_HOST_H_
+
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
+#include "clients/cli/setup/layout.h"
+#include "services/common/address.h"
+#include "services/security/secret.h"
+
+namespace lamppost::cli {
+
+// What a running server says about itself.
+struct ServerFacts {
+  std::string id;
+  bool serves_redis = false;
+  bool has_witness = false;
+  bool is_pair = false;
+  std::string cluster_id = {};  // Empty: none yet.
+  uint64_t keys = 0;
+  bool is_primary = false;
+  bool is_new = false;  // It has its data, but has never known a primary: it is new, or restored.
+  std::set<std::string> peers =
+      {};  // Their ids. "" stands for the addresses at which no node has answered yet.
+  std::set<std::string> reached_peers = {};
+
+  bool MayLackWrites() const { return is_pair && !is_primary && !is_new; }
+  // Only a restored store has a cluster id before it has met its peer.
+  bool WaitsWithBackup() const { return is_new && !cluster_id.empty(); }
+};
+
+struct BackupFacts {
+  absl::Time created;
+  uint64_t keys = 0;
+  bool is_pair = false;
+  std::string users;  // An access file.
+};
+
+// The questions to this host, its network and its user.
+class SetupHost {
+ public:
+  virtual ~SetupHost() = default;
+
+  // Returns nothing if there is no such file.
+  virtual std::optional<std::string> Read(const std::string& path) = 0;
+  // Returns the names in the folder, or none if it does not exist.
+  virtual std::vector<std::string> List(const std::string& folder) = 0;
+  // Checks the whole file.
+  virtual absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) = 0;
+  // Returns the path of the newest daily backup with keys, or an empty string.
+  virtual std::string NewestBackup() = 0;
+  // Whether the name or IP address belongs to an interface of this host.
+  virtual bool HasAddress(const std::string& host) = 0;
+  // Whether a server could listen on the port now.
+  virtual absl::Status CheckPortIsFree(int port) = 0;
+  // Returns whether a program listens at the address, or an error if its host does not answer.
+  virtual absl::StatusOr<bool> IsListening(const Address& address) = 0;
+  // Returns an error if no server with this secret answers at the address. With a witness's secret, a node of
+  // its cluster passes the TLS handshake, and then answers UNAUTHENTICATED.
+  virtual absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) = 0;
+  virtual absl::StatusOr<std::string> AskUserForSecret() = 0;
+  virtual absl::StatusOr<std::string> AskUserForPassword() = 0;
+  // Shows the lines, and returns an error unless the user agrees, or has done so with --yes.
+  virtual absl::Status Confirm(const std::string& lines) = 0;
+};
+
+struct SetupFile {
+  enum class Reader { kEveryone, kRoot, kService };
+
+  std::string path;
+  std::string text;
+  Reader reader;
+};
+
+// Stops a node, sets its data directory aside, and gives it another one.
+struct DataExchange {
+  std::string directory;
+  std::string cluster;  // Its name.
+  std::string backup;   // A path. Empty: the node starts without data.
+};
+
+// The steps at this host, in their order. After an interruption at any point, the same request leads to the
+// steps that are missing.
+struct HostChanges {
+  Server self;
+  // The node that this host's node removes, which bars its data for good, and then adds with this address.
+  std::optional<Server> replaced = {};
+  std::vector<SetupFile> files = {};
+  std::optional<DataExchange> data = {};
+  std::vector<std::vector<std::string>> commands = {};
+};
+
+// The error of a plan. Its message says what the user has to do.
+template <typename... Parts>
+absl::Status Refusal(const Parts&... parts) {
+  return absl::FailedPreconditionError(absl::StrCat(parts...));
+}
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_SETUP_HOST_H_

@@ -1,0 +1,42 @@
+// Decides what `lamppost restore` does at a host. Planning only asks questions, so a refusal changes nothing.
+//
+// The first node restores the backup with a new cluster id. It therefore never merges with the old data of
+// its peer, and --await-first-sync keeps it from serving. The second node sets its data aside, and copies
+// from the first one. Only then the pair serves the backup.
+#ifndef LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
+#define LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
+
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "clients/cli/setup/host.h"
+#include "clients/cli/setup/layout.h"
+#include "services/security/secret.h"
+
+namespace lamppost::cli {
+
+// The command line.
+struct RestoreRequest {
+  std::string backup;  // Empty: the backup that the peer has restored, or else the newest one of this host.
+  bool joins = false;  // Never restores a backup of this host.
+  bool is_confirmed = false;
+};
+
+struct RestorePlan {
+  HostChanges changes;  // Without `data` if this node already has the data of its peer.
+  security::Secret secret;
+  std::optional<Server> peer = {};
+};
+
+// Errors as for Refusal.
+absl::StatusOr<RestorePlan> PlanRestore(const RestoreRequest& request, SetupHost* host);
+
+// Returns a Refusal unless the file is a complete backup with the shape of the layout.
+absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::string& path, SetupHost* host);
+// Returns the lines that the user has to confirm.
+std::string DescribeRestore(const std::string& path, const BackupFacts& backup);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_

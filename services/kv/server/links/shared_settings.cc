@@ -1,0 +1,105 @@
+#include "services/kv/server/links/shared_settings.h"
+
+#include <set>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/driver/driver.h"
+#include "services/server/message_bytes.h"
+
+namespace lamppost::kv {
+namespace {
+
+using SettingValues = google::protobuf::Map<std::string, std::string>;
+
+// Enough for security::kUsersMax users.
+constexpr size_t kSettingsBytesMax = size_t{256} << 10;
+
+std::set<std::string> DifferingNames(const SettingValues& one, const SettingValues& other) {
+  std::set<std::string> names;
+  for (const auto& [own, rest] : {std::pair(&one, &other), std::pair(&other, &one)}) {
+    for (const auto& [name, value] : *own) {
+      if (!rest->contains(name) || rest->at(name) != value) names.insert(name);
+    }
+  }
+  return names;
+}
+
+}  // namespace
+
+std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one,
+                                             const v1::ShareSettingsRequest& other) {
+  const std::string& first = one.clock().node_id();
+  const std::string& second = other.clock().node_id();
+  if (second < first) return DescribeDifferences(other, one);
+  std::vector<std::string> clauses;
+  for (const std::string& name : DifferingNames(one.options(), other.options())) {
+    const bool has_first = one.options().contains(name);
+    clauses.push_back(has_first && other.options().contains(name)
+                          ? absl::StrCat(name, " is ", one.options().at(name), " at ", first, ", but ",
+                                         other.options().at(name), " at ", second)
+                          : absl::StrCat(has_first ? first : second, " has ", name, ", but ",
+                                         has_first ? second : first, " does not"));
+  }
+  for (const std::string& name : DifferingNames(one.users(), other.users())) {
+    const bool has_first = one.users().contains(name);
+    clauses.push_back(
+        has_first && other.users().contains(name)
+            ? absl::StrCat("the user ", name, " has other passwords or roles at ", first, " than at ", second)
+            : absl::StrCat(has_first ? first : second, " has the user ", name, ", but ",
+                           has_first ? second : first, " does not"));
+  }
+  if (clauses.size() > kDifferencesMax) clauses.resize(kDifferencesMax);
+  return clauses;
+}
+
+SharedSettings::SharedSettings(const std::map<std::string, std::string>& options, const security::Gate* users,
+                               NodeContext* node_context)
+    : users_(users), node_context_(node_context) {
+  auto own = std::make_shared<v1::ShareSettingsRequest>();
+  node_context->ShowClock(own->mutable_clock());
+  own->mutable_options()->insert(options.begin(), options.end());
+  own_ = std::move(own);
+}
+
+const std::shared_ptr<const v1::ShareSettingsRequest>& SharedSettings::Own() {
+  if (users_ == nullptr || users_->policy_number() == policy_number_) return own_;
+  policy_number_ = users_->policy_number();
+  auto own = std::make_shared<v1::ShareSettingsRequest>(*own_);
+  own->clear_users();
+  if (const auto policy = users_->policy(); policy->access()) {
+    for (const auto& [name, user] : policy->access()->users())
+      (*own->mutable_users())[name] = security::TokenHash::Of(user.Text()).Text();
+  }
+  return own_ = std::move(own);
+}
+
+std::vector<std::string> SharedSettings::DifferencesTo(const std::string& node_id) {
+  const auto found = of_peers_.find(node_id);
+  return found == of_peers_.end() ? std::vector<std::string>() : DescribeDifferences(*Own(), found->second);
+}
+
+absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context, const grpc::ByteBuffer& in,
+                                     grpc::ByteBuffer* out) {
+  security::Gate* const gate = node_context_->gate();
+  const absl::StatusOr<std::string> certified = gate ? gate->AuthorizeNode(context) : std::string();
+  if (!certified.ok()) return certified.status();
+  if (in.Length() > kSettingsBytesMax)
+    return InvalidInput(reasons::kMessageInvalid, "the settings are too large");
+  v1::ShareSettingsRequest request;
+  absl::Status status = ParseMessage(in, &request);
+  if (status.ok() && gate != nullptr)
+    status = gate->CheckSender(context, *certified, request.clock().node_id());
+  if (!status.ok()) return status;
+  v1::ShareSettingsResponse response;
+  node_context_->ShowClock(response.mutable_clock());
+  *out = MessageBytes(response);
+  return node_context_->driver()->PostCall([this, request = std::move(request)](RawNode* node) {
+    const std::string& sender = request.clock().node_id();
+    if (node->replica().members().IsKnown(sender)) of_peers_[sender] = request;
+  });
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,70 @@
+#include "services/kv/snapshot/backup_folder.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <functional>
+#include <system_error>
+
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr char kNameWithKeys[] = "%Y-%m-%dT%H%M%SZ.snapshot";
+constexpr char kNameWithoutKeys[] = "%Y-%m-%dT%H%M%SZ.empty.snapshot";
+
+std::vector<std::filesystem::path> FilesIn(const std::string& folder) {
+  std::vector<std::filesystem::path> paths;
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(folder, error), end; it != end; it.increment(error))
+    paths.push_back(it->path());
+  return paths;
+}
+
+// Returns the newest first.
+std::vector<std::string> BackupsNamed(const char* format, const std::string& folder) {
+  std::vector<std::string> paths;
+  for (const std::filesystem::path& path : FilesIn(folder)) {
+    absl::Time time;
+    if (absl::ParseTime(format, path.filename().string(), &time, nullptr)) paths.push_back(path);
+  }
+  std::ranges::sort(paths, std::greater());
+  return paths;
+}
+
+}  // namespace
+
+std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time now) {
+  struct stat of_folder {};
+  if (stat(folder.c_str(), &of_folder) != 0) return std::nullopt;
+  BackupState state;
+  for (const std::filesystem::path& path : FilesIn(folder)) {
+    state.has_failed |= path.filename() == kBackupFailedFile;
+    struct stat file {};
+    if (path.extension() != ".snapshot" || stat(path.c_str(), &file) != 0) continue;
+    if (S_ISREG(file.st_mode) && file.st_size > 0)
+      state.saved = std::max(state.saved, std::optional(absl::FromTimeT(file.st_mtime)));
+  }
+  state.is_overdue = now - state.saved.value_or(absl::FromTimeT(of_folder.st_mtime)) > kBackupOverdueAfter;
+  return state;
+}
+
+std::string BackupName(absl::Time time, uint64_t keys) {
+  return absl::FormatTime(keys > 0 ? kNameWithKeys : kNameWithoutKeys, time, absl::UTCTimeZone());
+}
+
+std::vector<std::string> BackupsWithKeys(const std::string& folder) {
+  return BackupsNamed(kNameWithKeys, folder);
+}
+
+std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& newest, size_t keep) {
+  std::vector<std::string> surplus = BackupsNamed(kNameWithoutKeys, folder);
+  const std::vector<std::string> with_keys = BackupsWithKeys(folder);
+  for (size_t i = keep; i < with_keys.size(); ++i) surplus.push_back(with_keys[i]);
+  std::erase(surplus, newest);
+  return surplus;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,45 @@
+// A folder of regular backups. `lamppost snapshot rotate` fills it, and a node reports on it.
+//
+// | file                | content                                                                   |
+// |---------------------|---------------------------------------------------------------------------|
+// | TIME.snapshot       | a backup; TIME is in UTC, such as 2027-01-31T235959Z, so names sort by age |
+// | TIME.empty.snapshot | a backup without keys                                                     |
+// | FAILED              | exists from a failed attempt until the next successful one                |
+//
+// The functions are thread-safe, and treat an unreadable folder like a missing one.
+#ifndef LAMPPOST_SERVICES_KV_SNAPSHOT_BACKUP_FOLDER_H_
+#define LAMPPOST_SERVICES_KV_SNAPSHOT_BACKUP_FOLDER_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/time/time.h"
+
+namespace lamppost::kv {
+
+inline constexpr char kBackupFailedFile[] = "FAILED";
+// A day, with two hours for the change to winter time and for the backup itself.
+inline constexpr absl::Duration kBackupOverdueAfter = absl::Hours(26);
+
+struct BackupState {
+  std::optional<absl::Time> saved;  // Of the newest *.snapshot, also if an operator has named it.
+  bool is_overdue = false;          // Without a backup, the age of the folder counts.
+  bool has_failed = false;
+};
+
+// Returns nothing if there is no such folder.
+std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time now);
+
+std::string BackupName(absl::Time time, uint64_t keys);
+// Returns the paths of the backups with keys, the newest first.
+std::vector<std::string> BackupsWithKeys(const std::string& folder);
+// Returns the paths of all backups except `newest`, and except the latest `keep` ones that have keys. So no
+// empty backup displaces one with data. Ignores files with other names.
+std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& newest, size_t keep);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SNAPSHOT_BACKUP_FOLDER_H_
