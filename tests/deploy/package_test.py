@@ -185,7 +185,7 @@ class PackageTest(unittest.TestCase):
 
         for settings, reason in [
             ("LAMPPOST_BACKUP_KEEP=2\nLAMPPOST_NODE=127.0.0.1:8009\n", "cannot connect"),
-            ("LAMPPOST_BACKUP_KEEP=0\n", "--keep"),
+            ("LAMPPOST_BACKUP_KEEP=0\n", "must be 1 or more"),
         ]:
             self.host.write("/etc/lamppost/backup.env", settings)
             self.host.ask("systemctl reset-failed; systemctl start lamppost-backup")

@@ -164,12 +164,14 @@ class RecoveryTest(unittest.TestCase):
                 application.await_writes()
             saved = application.acknowledged
             site.follow("Copy the backups elsewhere")
-            copy = site.host("B").directory + self.at("B", "ls /mnt/backups/*").strip()
+            copy = site.host("B").directory + self.at("B", "ls /mnt/backups/*-B.snapshot").strip()
             site.host("W").copy_in(copy, "/root/backup.snapshot")
             self.at("W", f"! grep -F {self.at('B', 'cat /etc/lamppost/secret').strip()} /root/backup.snapshot")
             application.write()
-            site.host("A").power_off()
             site.replace("B")
+            old = site.host("A")
+            hosts.wait_for("A to serve alone", lambda: "A serves, and nothing is lost" in old.ask("lamppost health"))
+            old.power_off()
             site.names["A"] = "lp-spare"
             site.host("A").copy_in(site.host("W").directory + "/root/backup.snapshot", "/root/backup.snapshot")
             (block,) = blocks_of("two-hosts", "Restore on new hosts")
@@ -180,6 +182,9 @@ class RecoveryTest(unittest.TestCase):
             self.assertRegex(output, f"(?s)is from .* UTC, and has {saved} keys.*give out an id again.*Served and safe")
             application.configure(output, site.host("A"))
             self.assertEqual(application.count_orders(saved + 1), str(saved))
+        # With the new secret, only the witness still talks to the old host.
+        old.boot()
+        hosts.wait_for("the old A to know", lambda: "Not served: A has the data from before" in old.ask("lamppost health"))
 
     def test_interrupted_restore_keeps_the_data_and_the_users(self):
         site, application = self.site, self.application
@@ -192,9 +197,10 @@ class RecoveryTest(unittest.TestCase):
         for program, word in ("chown", "restoring"), ("systemctl", "stop"), ("systemctl", "enable"):
             self.interrupt("A", "lamppost restore --yes", program, word)
         self.at("A", "lamppost restore --yes")
-        hosts.wait_for("B to serve the old data", lambda: application.count_orders(2) == "2")
         site.password = application.settings["password"]
-        self.assertRegex(site.redis("A", "GET order:1")[0], "^LOADING")
+        for node, verdict in ("A", "needs 'lamppost restore --join'"), ("B", "has the data from before a restore"):
+            hosts.wait_for(verdict, lambda: re.search(f"^Not served: .*{verdict}", site.host(node).ask("lamppost health")))
+            hosts.wait_for("a refusal", lambda: "LOADING" in str(site.redis(node, "GET order:1")))
         self.interrupt("B", "lamppost restore --join --yes", "systemctl", "enable")
         for _ in range(2):
             self.at("B", "lamppost restore --join --yes && lamppost health --wait 1m")

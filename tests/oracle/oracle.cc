@@ -224,7 +224,12 @@ bool Oracle::Trial::IsAmong(const std::vector<Record>& records, const Case& accu
 // Whether the expiry of a concurrent write may apply. It must not have passed everywhere before the accused
 // write. A Put of a string shares its expiry with no other Put, and with no increment that it did not know.
 bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) const {
-  const bool is_concurrent = !Knew(accused.write, other) && !other.received.Covers(accused.write.timestamp);
+  // An element can arrive before its header. A write on top of it then does not know the header's expiry.
+  const bool knew_only_element = accused.change.place != other.key && !accused.write.sets_expiry &&
+                                 FindChange(other, accused.change.place) != nullptr &&
+                                 !accused.write.received.Covers(other.timestamp);
+  const bool is_concurrent =
+      (knew_only_element || !Knew(accused.write, other)) && !other.received.Covers(accused.write.timestamp);
   if (!is_concurrent || other.expires_unix_ms <= lowest_unix_ms_[accused.write.id]) return false;
   const Change* const string = FindChange(other, other.key);
   return accused.change.place == other.key ? accused.change.delta && !other.clears_key : string == nullptr;

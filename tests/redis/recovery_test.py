@@ -71,7 +71,7 @@ class SettingsTest(ServerTest):
 
 class NodeWithSecret(DataNode):
     def is_ready(self):
-        return "msg=serving" in self.log()
+        return (self.data / "tls/admin.token").exists()
 
     def cli(self, *words, **options):
         return super().cli("--tls-ca", self.data / "tls/ca.crt", "--token-file", self.data / "tls/admin.token", *words,
@@ -178,3 +178,16 @@ class RestoreTest(ServerTest):
         start(b)
         wait_until_in_sync(a, b)
         self.assertEqual(b.call("INCR", "id"), 2)
+
+    def test_witness_stops_the_old_data_after_a_restore(self):
+        a, b, _, router = self.enterContext(three_hosts(*SHORT_WAIT))
+        backup, cluster_id = self.folder() / "backup", a.json("status")["clusterId"]
+        a.cli("snapshot", "save", backup)
+        a.empty_disk()
+        wait_until_in_sync(b)
+        PROGRAMS.run("snapshot", "restore", backup, "--data-dir", a.data, "--id", "A")
+        (a.data / "PREDECESSORS").write_text(cluster_id + "\n")
+        with router.cut(a, b):
+            a.start()
+            wait_for("B to stop serving", lambda: "Not served: B has the data from before a restore" in b.cli("status"))
+            wait_for("A to delete the file", lambda: not (a.data / "PREDECESSORS").exists())

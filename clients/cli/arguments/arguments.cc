@@ -137,7 +137,6 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
       ->required()
       ->check(CLI::ExistingDirectory.description(""));
   rotate->add_option("--keep", arguments->keep, "Keep the newest N backups that have keys")
-      ->check(CLI::Range(1, 100'000))
       ->envname("LAMPPOST_BACKUP_KEEP")
       ->type_name("N")
       ->capture_default_str();

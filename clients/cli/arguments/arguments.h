@@ -73,7 +73,7 @@ enum class SnapshotAction { kSave, kRotate, kVerify, kRestore };
 struct SnapshotArguments {
   SnapshotAction action = SnapshotAction::kSave;
   std::string file;              // For rotate: the folder.
-  int keep = 7;                  // For rotate.
+  std::string keep = "7";        // For rotate. Unchecked, because CLI11 would ignore an invalid variable.
   std::string command;           // For rotate. May be empty.
   std::string data_directory;    // For restore.
   std::string node_id;           // For restore.

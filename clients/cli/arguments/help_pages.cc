@@ -59,7 +59,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"setup",
      "setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379\nsetup 10.0.0.1 10.0.0.2 10.0.0.3\nsetup "
      "--replace A=10.0.0.4"},
-    {"restore", "restore\nrestore 2027-01-31T000000Z.snapshot\nrestore --join"},
+    {"restore", "restore\nrestore 2027-01-31T000000Z-A.snapshot\nrestore --join"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},
     {"hand-over", "hand-over B"},
     {"snapshot", "snapshot save backup.snap"},

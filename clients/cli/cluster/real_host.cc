@@ -20,6 +20,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "clients/cli/io/files.h"
@@ -75,7 +76,7 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                        .has_witness = status.pair().has_witness(),
                        .is_pair = status.has_pair(),
                        .cluster_id = status.cluster_id(),
-                       .keys = status.keys(),
+
                        .is_primary = status.pair().primary() == status.node_id(),
                        .is_new = status.has_pair() && status.pair().epoch() == 0 && !status.filling()};
   for (const kv::v1::PeerStatus& peer : status.peers()) {
@@ -141,12 +142,13 @@ class RealSetupHost : public SetupHost {
     const absl::StatusOr<kv::SnapshotFacts> facts = kv::VerifySnapshotFile(path);
     if (!facts.ok()) return facts.status();
     const kv::SnapshotHeader& header = facts->header;
-    return BackupFacts{absl::FromUnixMillis(static_cast<int64_t>(header.created_unix_ms)), header.state.keys,
-                       header.state.shape == kv::Shape::kPair, header.users};
+    return BackupFacts{absl::FromUnixMillis(static_cast<int64_t>(header.created_unix_ms)),
+                       facts->visible_keys, header.state.shape == kv::Shape::kPair, header.users,
+                       header.state.cluster_id.ToHex()};
   }
 
-  std::string NewestBackup() override {
-    const std::vector<std::string> paths = kv::BackupsWithKeys(kBackupFolder);
+  std::string NewestBackup(const std::string& node_id) override {
+    const std::vector<std::string> paths = kv::BackupsWithKeys(kBackupFolder, node_id);
     return paths.empty() ? "" : paths.front();
   }
 
@@ -196,7 +198,8 @@ class RealSetupHost : public SetupHost {
     *io.err << "Type yes to go on: " << std::flush;
     std::string typed;
     std::getline(*io.in, typed);
-    return absl::StripAsciiWhitespace(typed) == "yes" ? absl::OkStatus() : Refusal("the answer was not yes");
+    absl::StripAsciiWhitespace(&typed);
+    return typed == "yes" || typed == "y" ? absl::OkStatus() : Refusal("the answer was not yes");
   }
 
  private:
@@ -265,6 +268,9 @@ absl::Status RestoreInto(const std::string& directory, const Server& self, const
   const kv::RestorePlan plan = {data.backup, directory, self.id, data.cluster,
                                 std::max<uint64_t>(RandomNumber(), 1)};
   if (absl::Status status = kv::RestoreDirectory(plan).status(); !status.ok()) return status;
+  const SetupFile predecessors = {absl::StrCat(directory, "/", kv::kPredecessorsFile),
+                                  absl::StrJoin(data.predecessors, "\n") + "\n", SetupFile::Reader::kService};
+  if (absl::Status status = InstallFile(predecessors, *getpwnam(kServiceUser)); !status.ok()) return status;
   return RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), directory});
 }
 
@@ -310,13 +316,15 @@ absl::StatusOr<std::string> Install(const HostChanges& changes, const security::
   return changes.data ? ExchangeData(changes.self, *changes.data) : std::string();
 }
 
-absl::Status StartUnits(const HostChanges& changes, const security::Secret& secret) {
-  absl::Status status;
+// A running witness needs a moment to load a further secret, so this uses the first one.
+absl::Status StartUnits(const HostChanges& changes) {
+  const absl::StatusOr<security::Secrets> secrets = security::ReadSecretFile(kSecretPath);
+  absl::Status status = secrets.status();
   for (const std::vector<std::string>& command : changes.commands) {
     if (status.ok()) status = RunToItsEnd(command);
   }
   if (status.ok())
-    status = FactsOfServer(changes.self.LocalAddress(), secret, Patience::kWaitForStart).status();
+    status = FactsOfServer(changes.self.LocalAddress(), secrets->front(), Patience::kWaitForStart).status();
   if (status.ok()) return status;
   return absl::UnavailableError(absl::StrCat("the files are written, but the server does not run (",
                                              status.message(), "); read 'journalctl -u ", changes.self.Unit(),

@@ -20,7 +20,7 @@ absl::StatusOr<std::unique_ptr<SetupHost>> OpenRealHost(Context* context);
 // REQUIRES: OpenRealHost has succeeded.
 absl::StatusOr<std::string> Install(const HostChanges& changes, const security::Secret& secret);
 // Runs the commands, and waits until the server answers. The error names its log.
-absl::Status StartUnits(const HostChanges& changes, const security::Secret& secret);
+absl::Status StartUnits(const HostChanges& changes);
 
 }  // namespace lamppost::cli
 

@@ -3,6 +3,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -143,9 +144,19 @@ std::string SetupText(const SetupRequest& request, const SetupPlan& plan, const 
                                   plan.changes.files.empty() ? " was already set up" : " is set up",
                                   self.is_witness() ? ".\n" : ", with TLS and a daily backup.\n");
   if (plan.changes.data) {
-    absl::StrAppend(
-        &text, "It has the data of the backup. Options that you had added by hand are not in a backup.\n",
-        FormerDataText(former_data));
+    absl::StrAppend(&text,
+                    "It has the data and the users of the backup, but not the former options, such "
+                    "as\n--redis-sentinel-port, limits, or the command that copies the backups.\n",
+                    FormerDataText(former_data));
+  }
+  if (const std::optional<Server>& replaced = plan.changes.replaced) {
+    absl::StrAppend(&text, "The old ", replaced->id, " is removed, and ", self.id, " waits for the new one. ",
+                    "Give applications on other hosts its address.\n");
+  }
+  if (request.joins && !plan.changes.files.empty() &&
+      absl::StrContains(plan.backup_settings, "_BACKUP_COMMAND=")) {
+    absl::StrAppend(&text, "The command in ", kBackupSettingsPath, " may need further files or mounts here. ",
+                    "Once the nodes are in\nsync, try it with 'systemctl start lamppost-backup'.\n");
   }
   if (plan.is_secret_added)
     absl::StrAppend(&text, "It also keeps the secret of another pair. If that is gone, delete its line in ",
@@ -191,7 +202,7 @@ int RunSetup(Context* context) {
   if (!plan.ok()) return ReportRefusal(context, plan.status());
   const absl::StatusOr<std::string> former_data = Install(plan->changes, plan->secret);
   if (!former_data.ok()) return context->Report(former_data.status());
-  const absl::Status started = StartUnits(plan->changes, plan->secret);
+  const absl::Status started = StartUnits(plan->changes);
   // Also after a failed start, because no later run knows the new password.
   const bool is_json = context->arguments().format == OutputFormat::kJson;
   context->Print(is_json ? SetupJson(request, *plan) : SetupText(request, *plan, *former_data));
@@ -205,7 +216,7 @@ int RunRestore(Context* context) {
   if (!plan.ok()) return ReportRefusal(context, plan.status());
   const absl::StatusOr<std::string> former_data = Install(plan->changes, plan->secret);
   if (!former_data.ok()) return context->Report(former_data.status());
-  const absl::Status started = StartUnits(plan->changes, plan->secret);
+  const absl::Status started = StartUnits(plan->changes);
   const Json json = {
       {"id", plan->changes.self.id}, {"former_data", *former_data}, {"needs_join", NeedsJoinAtPeer(*plan)}};
   const bool is_json = context->arguments().format == OutputFormat::kJson;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
@@ -50,7 +51,8 @@ class FileReceiver : public client::SnapshotReceiver {
     progress_.reset();
     if (absl::Status status = check_->Finish(); !status.ok()) return status;
     if (absl::Status status = file_->Commit(); !status.ok()) return status;
-    return kv::SnapshotFacts{*check_->header(), check_->members(), check_->records(), check_->bytes()};
+    return kv::SnapshotFacts{*check_->header(), check_->members(), check_->records(), check_->bytes(),
+                             check_->visible_keys()};
   }
 
  private:
@@ -161,14 +163,18 @@ int RunSave(Context* context) {
 // disk.
 int Rotate(Context* context, const std::filesystem::path& folder) {
   const SnapshotArguments& arguments = context->arguments().snapshot;
+  size_t keep = 0;
+  if (!absl::SimpleAtoi(arguments.keep, &keep) || keep == 0)
+    return context->ReportUsage("--keep or LAMPPOST_BACKUP_KEEP must be 1 or more");
   const std::string unnamed = folder / "incoming";  // The name depends on the number of keys.
   SavedSnapshot saved;
   if (const int exit_code = Save(context, unnamed, &saved); exit_code != kExitDone) return exit_code;
-  const std::string file = folder / kv::BackupName(absl::Now(), saved.facts.header.state.keys);
+  const std::string& node_id = saved.facts.header.node_id;
+  const std::string file = folder / kv::BackupName(absl::Now(), node_id, saved.facts.visible_keys);
   if (const absl::Status status = RenameDurably(unnamed, file); !status.ok()) return context->Report(status);
   PrintSaved(context, saved, file);
   std::error_code ignored;
-  for (const std::string& old : kv::SurplusBackups(folder, file, static_cast<size_t>(arguments.keep)))
+  for (const std::string& old : kv::SurplusBackups(folder, node_id, file, keep))
     std::filesystem::remove(old, ignored);
   if (arguments.command.empty()) return kExitDone;
   const bool names_file = absl::StrContains(arguments.command, "$1") ||

@@ -13,6 +13,7 @@
 #include "clients/cli/setup/layout.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
+#include "services/kv/snapshot/restore.h"
 
 namespace lamppost::cli {
 namespace {
@@ -153,6 +154,8 @@ class FindingSearch {
 
   std::vector<Verdict::Finding> Run() && {
     ForEachAnswer(&FindingSearch::FindLoss);
+    ForEachAnswer(&FindingSearch::FindUnfinishedRestore);
+    if (has_unfinished_restore_) return std::move(findings_);
     ForEachAnswer(&FindingSearch::FindImpairment);
     FindRejections();
     FindGivenUpMembers();
@@ -195,6 +198,21 @@ class FindingSearch {
     if (!status.pair().has_loss()) return;
     Add({status.pair().loss().description(),
          "A force accepts the loss. First read 'A disk is lost with writes' in docs/two-hosts.md."});
+  }
+
+  // The nodes then reject each other, and the advice for that would mislead.
+  void FindUnfinishedRestore(const kv::v1::StatusResponse& status) {
+    const std::string& id = status.node_id();
+    const bool has_backup = status.has_pair() && status.pair().epoch() == 0 && status.keys() > 0 &&
+                            status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER && !status.cluster_id().empty();
+    if (!has_backup && !absl::c_linear_search(status.pair().witness().named(), kv::kRestoredPair)) return;
+    has_unfinished_restore_ = true;
+    Add({has_backup
+             ? absl::StrCat(id, " has restored a backup, and needs 'lamppost restore --join' at its peer")
+             : absl::StrCat(id, " has the data from before a restore"),
+         "Run 'lamppost restore --join' at the node with the old data. If another host has replaced that "
+         "node, "
+         "switch it off."});
   }
 
   void FindImpairment(const kv::v1::StatusResponse& status) {
@@ -252,7 +270,7 @@ class FindingSearch {
          cluster_.HasInjectedFaults() ? kClearFaults
                                       : absl::StrCat("Start ", Enumerate(lost),
                                                      " again, or repair the network. For a host that is "
-                                                     "lost, see 'Recovery' in docs/operations.md.")});
+                                                     "lost, see 'Replace a host' in docs/two-hosts.md.")});
   }
 
   // Names each link once, beginning with the node that has lost the most links.
@@ -398,8 +416,9 @@ class FindingSearch {
              ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ", BackupTime(backup), ")")
              : absl::StrCat("the first backup of ", id, " is overdue"),
          absl::StrCat("At the host of ", id,
-                      ", read 'journalctl -u lamppost-backup', and run 'systemctl enable --now "
-                      "lamppost-backup.timer' and 'systemctl start lamppost-backup'."),
+                      backup.failed() ? ", read 'journalctl -u lamppost-backup', correct the cause"
+                                      : ", run 'systemctl enable --now lamppost-backup.timer'",
+                      ", and then run 'systemctl start lamppost-backup'."),
          Verdict::Level::kNeedsAttention});
   }
 
@@ -446,6 +465,7 @@ class FindingSearch {
 
   const ClusterPicture& cluster_;
   std::vector<Verdict::Finding> findings_;
+  bool has_unfinished_restore_ = false;
 };
 
 // The sentence.

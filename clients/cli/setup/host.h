@@ -25,7 +25,6 @@ struct ServerFacts {
   bool has_witness = false;
   bool is_pair = false;
   std::string cluster_id = {};  // Empty: none yet.
-  uint64_t keys = 0;
   bool is_primary = false;
   bool is_new = false;  // It has its data, but has never known a primary: it is new, or restored.
   std::set<std::string> peers =
@@ -42,6 +41,7 @@ struct BackupFacts {
   uint64_t keys = 0;
   bool is_pair = false;
   std::string users;  // An access file.
+  std::string cluster_id = {};
 };
 
 // The questions to this host, its network and its user.
@@ -56,7 +56,7 @@ class SetupHost {
   // Checks the whole file.
   virtual absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) = 0;
   // Returns the path of the newest daily backup with keys, or an empty string.
-  virtual std::string NewestBackup() = 0;
+  virtual std::string NewestBackup(const std::string& node_id) = 0;
   // Whether the name or IP address belongs to an interface of this host.
   virtual bool HasAddress(const std::string& host) = 0;
   // Whether a server could listen on the port now.
@@ -85,6 +85,8 @@ struct DataExchange {
   std::string directory;
   std::string cluster;  // Its name.
   std::string backup;   // A path. Empty: the node starts without data.
+  // With a backup: the cluster ids of the old data, whose nodes the witness must no longer let serve.
+  std::set<std::string> predecessors = {};
 };
 
 // The steps at this host, in their order. After an interruption at any point, the same request leads to the

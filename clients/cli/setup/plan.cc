@@ -47,7 +47,10 @@ class Planner {
     plan.is_secret_new = is_secret_new_;
     plan.is_secret_added = is_secret_added_;
     if (changes_members_) plan.changes.replaced = replaced_;
-    if (backup_) plan.changes.data = ExchangeFor(self_.id, ParseSettings(settings_), request_.backup);
+    if (backup_) {
+      plan.changes.data = ExchangeFor(self_.id, ParseSettings(settings_), request_.backup);
+      plan.changes.data->predecessors = {backup_->cluster_id};
+    }
     if (absl::Status status = AddFiles(&plan.changes.files); !status.ok()) return status;
     AddCommands(&plan.changes.commands);
     return plan;
@@ -423,8 +426,13 @@ class Planner {
   // A node that has never met the lost one has no member to remove. At the further nodes of a cluster, the
   // secret proves that the first one has removed it.
   absl::Status CheckReplacement() {
-    if (!replaced_ || request_.joins) return absl::OkStatus();
+    if (!replaced_) return absl::OkStatus();
     const std::string& id = replaced_->id;
+    if (request_.joins) {
+      if (!layout_.is_pair && !host_->AskServer(old_address_, *secret_).ok()) return absl::OkStatus();
+      return Refusal("this command is outdated, because ", id, " now has the address ",
+                     old_address_.HostPort(), "; run 'lamppost setup' without arguments");
+    }
     const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
     if (!own.ok())
       return Refusal(self_.id, " does not run; start it with 'lamppost setup', and then try again");
@@ -436,7 +444,8 @@ class Planner {
     if (!is_listening.ok()) return is_listening.status();
     if (*is_listening)
       return Refusal("a server already runs at ", replaced_->address.HostPort(), "; stop it");
-    if (own->MayLackWrites()) return RefuseLoss(self_.id, id);
+    // A new store may be that of a node which has lost its disk, too.
+    if (own->MayLackWrites() || (own->is_new && !own->WaitsWithBackup())) return RefuseLoss(self_.id, id);
     changes_members_ = own->peers.contains(id) || !own->peers.contains("");
     return host_->Confirm(absl::StrCat(
         "A new host at ", replaced_->address.host, " will take the place of ", id, ". The old ", id,
@@ -479,19 +488,21 @@ class Planner {
 
   // The survivor of a pair takes the new address from its changed members, so that it goes on serving.
   bool NeedsRestart() const {
-    if (!installed_) return false;
-    Settings before = installed_->settings, after = ParseSettings(settings_);
-    if (layout_.is_pair && changes_members_) before[kPeersSetting] = after[kPeersSetting];
-    return std::ranges::any_of(after,
-                               [&](const auto& setting) { return before[setting.first] != setting.second; });
+    if (!installed_ || backup_) return false;
+    if (replaced_ && !(layout_.is_pair && changes_members_)) return true;
+    Settings before = installed_->settings;
+    return std::ranges::any_of(ParseSettings(settings_), [&](const auto& setting) {
+      return setting.first != kPeersSetting && before[setting.first] != setting.second;
+    });
   }
 
-  // A unit is started only when its node may serve, so a start must not wait: the other hosts come later. A
-  // restart waits, so that the user does not stop the other node too early.
+  // A unit is started only when its node may serve, so a start must not wait: the other hosts come later. The
+  // restart of a node that has served waits, so that the user does not stop the other node too early.
   void AddCommands(std::vector<std::vector<std::string>>* commands) const {
     if (NeedsRestart()) {
       commands->push_back({"systemctl", "restart", self_.Unit()});
-      if (replaced_) commands->back().push_back("--no-block");
+      const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
+      if (!own.ok() || own->is_new) commands->back().push_back("--no-block");
     }
     // From now on, the node reports an overdue backup.
     if (!self_.is_witness())

@@ -66,7 +66,7 @@ struct FakeHost : SetupHost {
     if (!files.contains(path)) return absl::NotFoundError("no file");
     return BackupFacts{absl::UnixEpoch(), files[path].size(), /*is_pair=*/true, files[path]};
   }
-  std::string NewestBackup() override { return files.contains("/daily") ? "/daily" : ""; }
+  std::string NewestBackup(const std::string&) override { return files.contains("/daily") ? "/daily" : ""; }
   absl::Status Confirm(const std::string& lines) override {
     shown = lines;
     return agrees ? absl::OkStatus() : Refusal("not confirmed");
@@ -430,6 +430,14 @@ TEST_F(ReplacementTest, NewHostGetsTheSettingsOfTheSurvivorWhichKeepsServing) {
   EXPECT_EQ(hosts_["new"].files[kBackupSettingsPath], hosts_["b"].files[kBackupSettingsPath]);
 }
 
+TEST_F(ReplacementTest, OriginalCommandOfTheSurvivorUndoesNothing) {
+  const std::string original = hosts_["a"].running->SecretFor({"B", {}});
+  hosts_.erase("a");
+  Install("b");
+  request_ = {.hosts = {"a", "b"}, .witness = "w", .redis_port = 6379};
+  EXPECT_THAT(RefusalAt("b", original), HasSubstr("outdated"));
+}
+
 TEST_F(ReplacementTest, NeverDisplacesANodeThatAnswersAndNeverForces) {
   EXPECT_THAT(RefusalAt("b"), HasSubstr("A answers at a:8000"));
   hosts_.erase("a");
@@ -447,9 +455,11 @@ TEST_F(ReplacementTest, NeverDisplacesANodeThatAnswersAndNeverForces) {
   EXPECT_THAT(RefusalAt("a", Install("b").SecretFor({"A", {}})), HasSubstr("lamppost hand-over --force B"));
 }
 
-TEST_F(ReplacementTest, NodeThatHasNeverMetItsPeerOnlyRestarts) {
+TEST_F(ReplacementTest, RestoredNodeThatHasNeverMetItsPeerOnlyRestarts) {
   hosts_.erase("a");
   hosts_["b"].state = {.id = "", .is_new = true, .peers = {""}};
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("may lack writes"));  // It may have lost its disk.
+  hosts_["b"].state.cluster_id = "restored";
   const SetupPlan plan = Install("b");
   EXPECT_FALSE(plan.changes.replaced);
   EXPECT_THAT(CommandsOf(plan), Contains("systemctl restart lamppost-kv@B --no-block"));
@@ -502,13 +512,11 @@ class RestorePlanTest : public SetupPlanTest {
 TEST_F(RestorePlanTest, SecondNodeGivesUpItsDataOnlyForARestoredBackup) {
   EXPECT_EQ(Outcome("b", join_), "nothing");
   EXPECT_EQ(Outcome("a", {}), "/daily");
-  hosts_["a"].state = {.id = "", .cluster_id = "new", .keys = 7, .is_new = true};
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .is_new = true};
   hosts_["b"].state.is_primary = true;
   EXPECT_THAT(Outcome("a", join_), HasSubstr("run this command at B"));
-  for (const RestoreRequest& request : {join_, {}, {.backup = "/daily"}})
-    EXPECT_EQ(Outcome("b", request), "copy");
-  hosts_["b"].files["/other"] = "other";
-  EXPECT_THAT(Outcome("b", {.backup = "/other"}), HasSubstr("A has restored another backup"));
+  EXPECT_EQ(Outcome("b", join_), "copy");
+  EXPECT_THAT(Outcome("b", {}), HasSubstr("A has already restored a backup"));
 
   hosts_["b"].running.reset();  // After an interruption.
   EXPECT_EQ(Outcome("b", join_), "copy");
@@ -521,6 +529,10 @@ TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {
   EXPECT_EQ(Outcome("a", {}), "not confirmed");
   EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("has 7 keys"), HasSubstr("is kept")));
   EXPECT_THAT(Outcome("a", {.backup = "/missing"}), HasSubstr("cannot restore /missing"));
+  hosts_["a"].agrees = true;
+  hosts_["a"].files["/var/lib/lamppost-backups/older"] = "";
+  EXPECT_EQ(Outcome("a", {.backup = "older"}), "/var/lib/lamppost-backups/older");
+  EXPECT_THAT(PlanRestore({}, &hosts_["a"])->changes.data->predecessors, ElementsAre("old"));
   hosts_["a"].files.erase("/daily");
   EXPECT_THAT(Outcome("a", {}), HasSubstr("has no backup with keys"));
   EXPECT_THAT(Outcome("w", {}), HasSubstr("is a witness"));

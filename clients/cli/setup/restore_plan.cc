@@ -1,7 +1,9 @@
 #include "clients/cli/setup/restore_plan.h"
 
+#include <set>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "clients/cli/setup/installation.h"
@@ -12,10 +14,6 @@ namespace {
 constexpr char kCostOfRestore[] =
     "All later writes are discarded. Counters go back, so the application can give out an id again,\n"
     "and finished jobs can run again.\n";
-
-std::string CountOfKeys(uint64_t keys) {
-  return absl::StrCat(keys, keys == 1 ? " key" : " keys");
-}
 
 class RestorePlanner {
  public:
@@ -33,8 +31,7 @@ class RestorePlanner {
   absl::StatusOr<RestorePlan> Run() {
     own_ = host_->AskServer(self().LocalAddress(), plan_.secret);
     if (plan_.peer) peer_ = host_->AskServer(plan_.peer->address, plan_.secret);
-    const bool is_second = peer_.ok() && peer_->WaitsWithBackup() && !SharesClusterWithPeer();
-    if (absl::Status status = request_.joins || is_second ? Join() : Restore(); !status.ok()) return status;
+    if (absl::Status status = request_.joins ? Join() : Restore(); !status.ok()) return status;
     const std::string settings = WithSetting(node_.text, kAwaitSetting, "true");
     if (settings != node_.text)
       plan_.changes.files.push_back({SettingsPathOf(node_.id), settings, SetupFile::Reader::kEveryone});
@@ -49,47 +46,60 @@ class RestorePlanner {
     return own_.ok() && peer_.ok() && own_->cluster_id == peer_->cluster_id;
   }
 
+  // A mere name can also be that of a daily backup.
+  std::string BackupPath() {
+    if (request_.backup.empty()) return host_->NewestBackup(node_.id);
+    const bool is_daily = absl::c_linear_search(host_->List(kBackupFolder), request_.backup) &&
+                          !absl::c_linear_search(host_->List("."), request_.backup);
+    return is_daily ? absl::StrCat(kBackupFolder, "/", request_.backup) : request_.backup;
+  }
+
+  // The running nodes know the id of their data. The backup may be from another pair that is still in use.
+  std::set<std::string> Predecessors(const BackupFacts& backup) const {
+    std::set<std::string> ids;
+    for (const absl::StatusOr<ServerFacts>* node : {&own_, &peer_}) {
+      if (node->ok() && !(*node)->is_new) ids.insert((*node)->cluster_id);
+    }
+    ids.erase("");
+    return ids.empty() ? std::set{backup.cluster_id} : ids;
+  }
+
   absl::Status Restore() {
-    const std::string path = request_.backup.empty() ? host_->NewestBackup() : request_.backup;
+    if (peer_.ok() && peer_->WaitsWithBackup() && !SharesClusterWithPeer()) {
+      return Refusal(peer_->id, " has already restored a backup; copy it with 'lamppost restore --join', or ",
+                     "restore another one at ", peer_->id);
+    }
+    const std::string path = BackupPath();
     if (path.empty())
       return Refusal(kBackupFolder,
                      " has no backup with keys; name a file, or run this command at the other node");
     const absl::StatusOr<BackupFacts> backup = ReadBackupFor(layout_, path, host_);
     if (!backup.ok()) return backup.status();
-    return Exchange(path, DescribeRestore(path, *backup));
+    plan_.changes.data = ExchangeFor(node_.id, node_.settings, path);
+    plan_.changes.data->predecessors = Predecessors(*backup);
+    return Confirm(DescribeRestore(path, *backup));
   }
 
-  // A peer with another cluster id no longer waits if an operator has forced it.
   absl::Status Join() {
     if (!plan_.peer) return Refusal("this node has no peer; leave out --join");
     const std::string& peer = plan_.peer->id;
     if (!peer_.ok())
       return Refusal(peer, " does not answer (", peer_.status().message(), "); start it first");
     if (SharesClusterWithPeer()) return absl::OkStatus();
-    const bool is_forced = peer_->is_primary && own_.ok() && !own_->WaitsWithBackup();
-    if (!peer_->WaitsWithBackup() && !is_forced) {
+    if (!peer_->WaitsWithBackup()) {
       return Refusal(peer, " does not wait with a restored backup; ",
-                     own_.ok() && own_->WaitsWithBackup() ? "this node does, so run this command at "
-                                                          : "first run 'lamppost restore' at ",
-                     peer);
+                     own_.ok() && own_->WaitsWithBackup()
+                         ? "this node does, so run this command at " + peer
+                         : "to begin a restore, leave out --join. To start this node, run 'lamppost setup'");
     }
-    if (!request_.backup.empty()) {
-      const absl::StatusOr<BackupFacts> backup = ReadBackupFor(layout_, request_.backup, host_);
-      if (!backup.ok()) return backup.status();
-      if (backup->keys != peer_->keys)
-        return Refusal(peer,
-                       " has restored another backup; copy that one with 'lamppost restore --join', or "
-                       "restore this file at ",
-                       peer);
-    }
-    return Exchange("", absl::StrCat(peer, " has restored a backup with ", CountOfKeys(peer_->keys), ", and ",
-                                     node_.id, " will copy it.\n", kCostOfRestore));
+    plan_.changes.data = ExchangeFor(node_.id, node_.settings, "");
+    return Confirm(
+        absl::StrCat(peer, " has restored a backup, and ", node_.id, " will copy it.\n", kCostOfRestore));
   }
 
-  absl::Status Exchange(const std::string& backup, const std::string& description) {
-    plan_.changes.data = ExchangeFor(node_.id, node_.settings, backup);
-    return host_->Confirm(absl::StrCat(description, "The present data of ", node_.id, " is kept beside ",
-                                       plan_.changes.data->directory, ".\n"));
+  absl::Status Confirm(const std::string& description) {
+    return host_->Confirm(absl::StrCat(description, "The present data of ", node_.id, " is kept as ",
+                                       plan_.changes.data->directory, ".before-TIME.\n"));
   }
 
   const RestoreRequest& request_;
@@ -129,7 +139,7 @@ absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::strin
 std::string DescribeRestore(const std::string& path, const BackupFacts& backup) {
   return absl::StrCat("The backup ", path, " is from ",
                       absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", backup.created, absl::UTCTimeZone()),
-                      ", and has ", CountOfKeys(backup.keys), ".\n", kCostOfRestore);
+                      ", and has ", backup.keys, backup.keys == 1 ? " key" : " keys", ".\n", kCostOfRestore);
 }
 
 }  // namespace lamppost::cli

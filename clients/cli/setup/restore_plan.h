@@ -1,8 +1,8 @@
 // Decides what `lamppost restore` does at a host. Planning only asks questions, so a refusal changes nothing.
 //
 // The first node restores the backup with a new cluster id. It therefore never merges with the old data of
-// its peer, and --await-first-sync keeps it from serving. The second node sets its data aside, and copies
-// from the first one. Only then the pair serves the backup.
+// its peer, and --await-first-sync keeps it from serving. At the witness, it ends the rights of the old data.
+// The second node sets its data aside, and copies from the first one. Only then the pair serves the backup.
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 
@@ -18,8 +18,8 @@ namespace lamppost::cli {
 
 // The command line.
 struct RestoreRequest {
-  std::string backup;  // Empty: the backup that the peer has restored, or else the newest one of this host.
-  bool joins = false;  // Never restores a backup of this host.
+  std::string backup;  // Empty: the newest daily backup with keys.
+  bool joins = false;  // Copies the backup that the peer has restored.
   bool is_confirmed = false;
 };
 

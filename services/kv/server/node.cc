@@ -554,6 +554,8 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   options.on_answer = [this](const WitnessAnswer& answer) {
     driver_->PostToFailover([answer](RawNode* node) { node->ReceiveWitnessAnswer(answer); }).IgnoreError();
   };
+  predecessors_ = std::make_unique<Predecessors>(settings_.data_directory, options,
+                                                 WitnessCaller{settings_.cluster, settings_.node_id, {}});
   witness_link_ = std::make_unique<WitnessLink>(std::move(options));
 }
 
@@ -634,6 +636,7 @@ void Node::Drain() {
   }
   if (driver_) driver_->Stop();
   witness_link_.reset();
+  predecessors_.reset();
 }
 
 void Node::StopFailover() {
@@ -712,6 +715,7 @@ void Node::Poll(uint64_t now_ms) {
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
   ShareSettings(now_ms);
+  if (predecessors_ != nullptr) predecessors_->Poll(now_ms);
 }
 
 // A peer that accepts this node's Syncs knows it as a member, and so keeps its settings.

@@ -30,6 +30,7 @@
 #include "services/kv/server/links/faulty_outbox.h"
 #include "services/kv/server/links/heartbeat_inbox.h"
 #include "services/kv/server/links/peer_link.h"
+#include "services/kv/server/links/predecessors.h"
 #include "services/kv/server/links/replication_service.h"
 #include "services/kv/server/links/witness_link.h"
 #include "services/kv/server/monitoring/activity.h"
@@ -175,7 +176,8 @@ class Node : private Outbox {
   std::unique_ptr<TraceCalls> traces_;
   std::unique_ptr<AdminServiceImpl> admin_service_;
   std::unique_ptr<PeerLinks> links_;
-  std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness.
+  std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness, like the next member.
+  std::unique_ptr<Predecessors> predecessors_;
   // Null unless metrics are served.
   std::shared_ptr<RequestMetrics> request_metrics_;
   std::shared_ptr<NodeMetrics> node_metrics_;

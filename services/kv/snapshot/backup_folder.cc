@@ -8,12 +8,14 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 
 namespace lamppost::kv {
 namespace {
 
-constexpr char kNameWithKeys[] = "%Y-%m-%dT%H%M%SZ.snapshot";
-constexpr char kNameWithoutKeys[] = "%Y-%m-%dT%H%M%SZ.empty.snapshot";
+constexpr char kTimeFormat[] = "%Y-%m-%dT%H%M%SZ";
+constexpr char kWithKeys[] = ".snapshot";
+constexpr char kWithoutKeys[] = ".empty.snapshot";
 
 std::vector<std::filesystem::path> FilesIn(const std::string& folder) {
   std::vector<std::filesystem::path> paths;
@@ -24,11 +26,16 @@ std::vector<std::filesystem::path> FilesIn(const std::string& folder) {
 }
 
 // Returns the newest first.
-std::vector<std::string> BackupsNamed(const char* format, const std::string& folder) {
+std::vector<std::string> BackupsNamed(const char* ending, const std::string& folder,
+                                      const std::string& node_id) {
   std::vector<std::string> paths;
   for (const std::filesystem::path& path : FilesIn(folder)) {
     absl::Time time;
-    if (absl::ParseTime(format, path.filename().string(), &time, nullptr)) paths.push_back(path);
+    const std::string name = path.filename();
+    absl::string_view stem = name;
+    if (!absl::ConsumeSuffix(&stem, ending)) continue;
+    if (absl::ParseTime(kTimeFormat, absl::StripSuffix(stem, "-" + node_id), &time, nullptr))
+      paths.push_back(path);
   }
   std::ranges::sort(paths, std::greater());
   return paths;
@@ -51,17 +58,19 @@ std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time
   return state;
 }
 
-std::string BackupName(absl::Time time, uint64_t keys) {
-  return absl::FormatTime(keys > 0 ? kNameWithKeys : kNameWithoutKeys, time, absl::UTCTimeZone());
+std::string BackupName(absl::Time time, const std::string& node_id, uint64_t keys) {
+  return absl::StrCat(absl::FormatTime(kTimeFormat, time, absl::UTCTimeZone()), "-", node_id,
+                      keys > 0 ? kWithKeys : kWithoutKeys);
 }
 
-std::vector<std::string> BackupsWithKeys(const std::string& folder) {
-  return BackupsNamed(kNameWithKeys, folder);
+std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::string& node_id) {
+  return BackupsNamed(kWithKeys, folder, node_id);
 }
 
-std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& newest, size_t keep) {
-  std::vector<std::string> surplus = BackupsNamed(kNameWithoutKeys, folder);
-  const std::vector<std::string> with_keys = BackupsWithKeys(folder);
+std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
+                                        const std::string& newest, size_t keep) {
+  std::vector<std::string> surplus = BackupsNamed(kWithoutKeys, folder, node_id);
+  const std::vector<std::string> with_keys = BackupsWithKeys(folder, node_id);
   for (size_t i = keep; i < with_keys.size(); ++i) surplus.push_back(with_keys[i]);
   std::erase(surplus, newest);
   return surplus;

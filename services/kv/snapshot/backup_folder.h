@@ -1,10 +1,12 @@
 // A folder of regular backups. `lamppost snapshot rotate` fills it, and a node reports on it.
 //
-// | file                | content                                                                   |
-// |---------------------|---------------------------------------------------------------------------|
-// | TIME.snapshot       | a backup; TIME is in UTC, such as 2027-01-31T235959Z, so names sort by age |
-// | TIME.empty.snapshot | a backup without keys                                                     |
-// | FAILED              | exists from a failed attempt until the next successful one                |
+// | file                   | content                                                               |
+// |------------------------|-----------------------------------------------------------------------|
+// | TIME-ID.snapshot       | a backup of the node ID, from a time such as 2027-01-31T235959Z (UTC) |
+// | TIME-ID.empty.snapshot | a backup without keys of the application                              |
+// | FAILED                 | exists from a failed attempt until the next successful one            |
+//
+// The id lets two nodes copy their backups into one place at the same time. A name without it counts, too.
 //
 // The functions are thread-safe, and treat an unreadable folder like a missing one.
 #ifndef LAMPPOST_SERVICES_KV_SNAPSHOT_BACKUP_FOLDER_H_
@@ -33,12 +35,13 @@ struct BackupState {
 // Returns nothing if there is no such folder.
 std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time now);
 
-std::string BackupName(absl::Time time, uint64_t keys);
+std::string BackupName(absl::Time time, const std::string& node_id, uint64_t keys);
 // Returns the paths of the backups with keys, the newest first.
-std::vector<std::string> BackupsWithKeys(const std::string& folder);
+std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::string& node_id);
 // Returns the paths of all backups except `newest`, and except the latest `keep` ones that have keys. So no
 // empty backup displaces one with data. Ignores files with other names.
-std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& newest, size_t keep);
+std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
+                                        const std::string& newest, size_t keep);
 
 }  // namespace lamppost::kv
 

@@ -19,6 +19,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/rocksdb_storage.h"
@@ -89,7 +90,8 @@ absl::StatusOr<SnapshotFacts> Verify(InputFile* file, const ProgressFn& on_progr
   });
   if (status.ok()) status = check.Finish();
   if (!status.ok()) return status;
-  return SnapshotFacts{*check.header(), check.members(), check.records(), check.bytes()};
+  return SnapshotFacts{*check.header(), check.members(), check.records(), check.bytes(),
+                       check.visible_keys()};
 }
 
 // Stores the contents of a snapshot.
@@ -313,6 +315,9 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
   }
   if (const std::optional<Hash128> part = ContentHash::PartOf(key, version)) found_.hash.Add(key, *part);
   if (version.value && IsClientKey(key)) ++found_.keys;
+  if (IsClientKey(key) && key != kScriptsKey && key != kReceiptsKey &&
+      version.IsVisible(header_->created_unix_ms))
+    ++visible_keys_;
   if (!version.value && !IsSystemKey(key)) ++found_.tombstones;
   return CheckCounter(version, header_->state);
 }

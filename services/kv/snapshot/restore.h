@@ -19,6 +19,11 @@
 
 namespace lamppost::kv {
 
+// In a restored data directory: the ids of the pairs that it replaces, one hexadecimal number in each line.
+inline constexpr char kPredecessorsFile[] = "PREDECESSORS";
+// What the witness's record of such a pair names instead of a node.
+inline constexpr char kRestoredPair[] = "a-restored-pair";
+
 // The arguments of RestoreDirectory.
 struct RestorePlan {
   std::string file;  // May be a pipe. "-": standard input.
@@ -36,6 +41,7 @@ struct SnapshotFacts {
   std::set<std::string> members;  // Ids of the cluster's members when the snapshot was taken.
   uint64_t records = 0;           // Keys, including deleted ones.
   uint64_t bytes = 0;
+  uint64_t visible_keys = 0;  // As in SnapshotCheck.
 };
 
 // Reads and checks the whole file, as named in RestorePlan; errors as for SnapshotCheck. INVALID_ARGUMENT
@@ -108,6 +114,9 @@ class SnapshotCheck : private SnapshotSink {
   // The ids of the cluster's members when the snapshot was taken: all nodes that had written or had been
   // added, except for removed nodes.
   const std::set<std::string>& members() const { return members_; }
+  // The keys of the application: without those that had expired, and without the scripts and receipts of the
+  // Redis port.
+  uint64_t visible_keys() const { return visible_keys_; }
   uint64_t records() const { return reader_.records(); }
   uint64_t bytes() const { return reader_.bytes(); }
 
@@ -118,6 +127,7 @@ class SnapshotCheck : private SnapshotSink {
   SnapshotReader reader_;
   std::unique_ptr<SnapshotHeader> header_;
   std::set<std::string> members_;
+  uint64_t visible_keys_ = 0;
   DataState found_;  // The counts and the hash of the versions so far.
 };
 

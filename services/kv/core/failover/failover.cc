@@ -695,7 +695,7 @@ bool Failover::KnowsAllRequests(uint64_t now_ms) const {
 // long steps, so it does not use the running time.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || pending_loss_ != Loss::kNone) &&
+  return (witness_ || pending_loss_ != Loss::kNone || AwaitsFirstSync()) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 

@@ -135,8 +135,9 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
         situation.loss == Loss::kUnknown ? "the witness back with its disk" : "that store back",
         ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force, "'");
   }
-  if (situation.witness == nullptr) return WhyClientsWait();
-  std::string why = situation.witness->WhyNoClaim();
+  if (situation.witness == nullptr && !situation.state.is_store_new) return WhyClientsWait();
+  std::string why = situation.witness == nullptr ? "this node has an empty or restored store"
+                                                 : situation.witness->WhyNoClaim();
   if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
   if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
   if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";
