@@ -171,6 +171,7 @@ class RecoveryTest(unittest.TestCase):
             site.replace("B")
             old = site.host("A")
             hosts.wait_for("A to serve alone", lambda: "A serves, and nothing is lost" in old.ask("lamppost health"))
+            old.run("systemctl disable lamppost-kv@A")  # A boot would wait until the node serves.
             old.power_off()
             site.names["A"] = "lp-spare"
             site.host("A").copy_in(site.host("W").directory + "/root/backup.snapshot", "/root/backup.snapshot")
@@ -184,7 +185,8 @@ class RecoveryTest(unittest.TestCase):
             self.assertEqual(application.count_orders(saved + 1), str(saved))
         # With the new secret, only the witness still talks to the old host.
         old.boot()
-        hosts.wait_for("the old A to know", lambda: "Not served: A has the data from before" in old.ask("lamppost health"))
+        old.run("systemctl start --no-block lamppost-kv@A")
+        hosts.wait_for("the old A to know", lambda: "Not served: A has the data from" in old.ask("lamppost health"))
 
     def test_interrupted_restore_keeps_the_data_and_the_users(self):
         site, application = self.site, self.application
@@ -199,7 +201,8 @@ class RecoveryTest(unittest.TestCase):
         self.at("A", "lamppost restore --yes")
         site.password = application.settings["password"]
         for node, verdict in ("A", "needs 'lamppost restore --join'"), ("B", "has the data from before a restore"):
-            hosts.wait_for(verdict, lambda: re.search(f"^Not served: .*{verdict}", site.host(node).ask("lamppost health")))
+            host = site.host(node)
+            hosts.wait_for(verdict, lambda: re.search(f"^Not served: .*{verdict}", host.ask("lamppost health")))
             hosts.wait_for("a refusal", lambda: "LOADING" in str(site.redis(node, "GET order:1")))
         self.interrupt("B", "lamppost restore --join --yes", "systemctl", "enable")
         for _ in range(2):
