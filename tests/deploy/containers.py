@@ -20,7 +20,8 @@ CAPABILITIES = (
     "setuid sys_chroot"
 ).split()
 IMITATED = set(
-    "command depends_on entrypoint environment healthcheck image init network_mode networks user volumes".split()
+    "cap_drop command depends_on entrypoint environment healthcheck image init network_mode networks user "
+    "volumes".split()
 )
 IGNORED = {"build", "ports", "pull_policy", "restart"}
 LIMIT_S = 120
@@ -89,7 +90,9 @@ class Container:
         user = self.service.get("user")
         ids = [f"--reuid={user}", "--regid=0", "--clear-groups"] if user else []
         own = [f"{name}={value.replace('$$', '$')}" for name, value in self.service.get("environment", {}).items()]
-        limits = ["--bounding-set=-all," + ",".join("+" + name for name in CAPABILITIES), "--inh-caps=-all"]
+        assert self.service.get("cap_drop") in (None, ["ALL"])
+        kept = [] if self.service.get("cap_drop") else CAPABILITIES
+        limits = ["--bounding-set=-all" + "".join(",+" + name for name in kept), "--inh-caps=-all"]
         return ["setpriv", *limits, *ids, "env", "-i", *self._config["Env"], *own, *variables, *command]
 
     def is_running(self):

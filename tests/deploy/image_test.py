@@ -19,6 +19,7 @@ PAIR = TOP / "deploy/compose-pair.yaml"
 VOLUME = "/var/lib/lamppost"
 NODE = {"LAMPPOST_KV_ID": "A", "LAMPPOST_KV_REDIS_PORT": "6379"}
 PASSWORD = {"LAMPPOST_REDIS_PASSWORD": "my-password"}
+INSECURE = {"LAMPPOST_KV_INSECURE": "true"}
 # The id of the user in Redis's image.
 REDIS_USER = 999
 
@@ -219,7 +220,7 @@ class InPlaceOfRedisTest(ContainerTest):
         self.assertEqual(self.project["redis"].stop(), 0)
 
     def test_without_a_password(self):
-        self.add_node(NODE | {"LAMPPOST_KV_INSECURE": "true"}).await_health()
+        self.add_node(NODE | INSECURE).await_health()
         self.assertEqual(self.add_client().output("redis-cli", "-h", "redis", "incr", "x"), "1\n")
         self.assertEqual(self.project["redis"].output("lamppost", "get", "x"), "1\n")
 
@@ -260,17 +261,49 @@ class InPlaceOfRedisTest(ContainerTest):
 
     def test_runs_as_any_user_that_owns_the_volume(self):
         volume = self.project.volume("data")
-        self.assert_refuses(self.add_node(NODE | PASSWORD, user="1234"), "give that user the volume")
+        for variables in PASSWORD, INSECURE:
+            self.assert_refuses(self.add_node(NODE | variables, user="1234"), "or give user 1234 the volume")
         os.chown(volume, 1234, 0)
         node = self.add_node(NODE | PASSWORD, user="1234")
         node.await_health()
         self.assertEqual(node.output("redis-cli", "ping"), "PONG\n")
+
+    def test_without_capabilities(self):
+        self.assert_refuses(self.add_node(NODE | INSECURE, cap_drop=["ALL"]), """set 'user: "800"'""")
+        node = self.add_node(NODE | PASSWORD, cap_drop=["ALL"], user="800")
+        node.await_health()
+        self.assertEqual(node.output("redis-cli", "incr", "x"), "1\n")
+        self.assertEqual(node.stop(), 0)
+        subprocess.run(["chown", "-R", "0", self.project.volume("data")], check=True)
+        node = self.add_node(NODE | PASSWORD, cap_drop=["ALL"])
+        node.await_health()
+        self.assertEqual(node.output("redis-cli", "incr", "x"), "2\n")
+
+    def test_a_volume_that_is_too_small_fails_both_health_checks(self):
+        volume = self.project.volume("data")
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=32m", "test", volume], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", volume], check=True)
+        node = self.add_node(NODE | PASSWORD)
+        hosts.wait_for("the error", lambda: "MISCONF" in node.execute("redis-cli", "ping").stdout)
+        self.assertIn("enlarge the volume", node.log())
+        for check in ["health-check"], ["redis-cli", "ping"], ["valkey-cli", "ping"]:
+            self.assertNotEqual(node.execute(*check).returncode, 0, check)
+
+    def test_valkey_cli_works_like_redis_cli_and_import_takes_no_stub_for_a_server(self):
+        node = self.add_node(NODE | PASSWORD)
+        node.await_health()
+        for words in [], ["--no-auth-warning", "--pass", "my-password"], ["-u", "valkey://127.0.0.1:6379"]:
+            self.assertEqual(node.output("valkey-cli", *words, "ping"), "PONG\n")
+        (self.project.volume("data") / "dump.rdb").write_text("REDIS")
+        answer = node.execute("lamppost", "import", "dump.rdb", variables=[f"TMPDIR={VOLUME}"])
+        self.assertIn("no server is installed", answer.stdout)
 
     def test_commands_for_redis_get_an_error_with_the_replacement(self):
         for number, command in enumerate(
             [
                 ["redis-server"],
                 ["redis-server", "--requirepass", "hunter2"],
+                ["valkey-server", "--requirepass", "hunter2"],
                 ["--requirepass", "hunter2"],
                 ["/etc/redis/redis.conf"],
                 ["sh", "-c", "redis-server --requirepass hunter2"],
@@ -288,7 +321,7 @@ class InPlaceOfRedisTest(ContainerTest):
         for variables, text in [
             (PASSWORD | {"LAMPPOST_KV_PEERS": "b:8000"}, "peers need a common secret"),
             (PASSWORD | {"LAMPPOST_KV_ACCESS_FILE": "/access"}, "remove the password"),
-            (PASSWORD | {"LAMPPOST_KV_INSECURE": "true"}, "--insecure"),
+            (PASSWORD | INSECURE, "--insecure"),
             ({"LAMPPOST_REDIS_PASSWORD_FILE": "/missing"}, "mount a readable file at /missing"),
         ]:
             with self.subTest(text):

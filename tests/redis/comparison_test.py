@@ -88,10 +88,20 @@ def without_times(reply, times_ms):
     return rest
 
 
+def without_progress(reply):
+    """Redis 7.0 miscounts the read entries after a trim. groups_test.py checks these two fields."""
+    names = b"entries-read", b"lag"
+    if isinstance(reply, dict):
+        return {name: None if name in names else without_progress(value) for name, value in reply.items()}
+    if not isinstance(reply, list):
+        return reply
+    return [None if i > 0 and reply[i - 1] in names else without_progress(item) for i, item in enumerate(reply)]
+
+
 def is_same_group_info(request, expected, actual, tolerance_ms):
     """A consumer that finds none of its pending entries is seen only once a second."""
     times_ms = [], []
-    replies = [without_times(reply, times) for reply, times in zip((expected, actual), times_ms)]
+    replies = [without_times(without_progress(reply), times) for reply, times in zip((expected, actual), times_ms)]
     if request.name == "XINFO" and request.words[1].upper() == b"STREAM":
         replies = [without_layout(reply) for reply in replies]
     return replies[0] == replies[1] and all(abs(a - b) <= tolerance_ms + 1000 for a, b in zip(*times_ms))
@@ -366,6 +376,52 @@ class ComparisonTest(ServerTest):
             radius = sorted(distances)[int(len(names) * chance.random() ** 3)] + 0.001
             self.assertCountEqual(node.call("GEORADIUSBYMEMBER", "world", centre, radius, "m"),
                                   [name for name, distance in zip(names, distances) if distance < radius])
+
+    def test_sort_with_all_of_its_options(self):
+        """The weights of ALPHA differ, because Redis leaves the order of equal ones open."""
+        redis, node = map(self.connect, self.servers)
+        chance = random.Random(FIRST_SEED)
+        ids = [b"%d" % i for i in chance.sample(range(-5, 200), 12)]
+        contents = [("RPUSH", "list", *ids), ("SADD", "set", *ids), ("RPUSH", "words", "b", "", b"\xff", "a"),
+                    ("ZADD", "zset", *[word for each in ids for word in (chance.randrange(3), each)]),
+                    "SET string 1", "SET n: 3", ("HSET", b"h:\xff", b"\xff", "bytes")]
+        for i, each in enumerate(ids[1:]):
+            contents += [("SET", b"n:" + each, chance.choice([1, 2, -1.5, "", "1e3"])),
+                         ("SET", b"t:" + each + b"->", chance.choice("xyz") + str(i)),
+                         ("HSET", b"h:" + each, "n", chance.randrange(4), "a->b", i,
+                          "t", chance.choice("xyz") + str(i))]
+        weights = ["n:*", "h:*->n", "h:*->absent", "h:*", "n:*->n", "nosort", "#", "t:*->"]
+
+        def options():
+            return chance.choice([
+                ["ASC"], ["DESC"], ["LIMIT", chance.randrange(-1, 14), chance.randrange(-1, 14)],
+                ["BY", chance.choice(weights)], ["GET", "#"], ["GET", chance.choice(weights)], ["STORE", "result"],
+                ["GET", chance.choice(["h:*->t", "h:*->a->b", b"h:*->\xff", "*", "**"])]])
+
+        for client in redis, node:
+            client.pipeline(*contents)
+        for _ in range(20 * self.seeds):
+            words = [word for _ in range(chance.randrange(5)) for word in options()]
+            key = chance.choice(["list", "set", "zset"] * 3 + ["words", "absent", "string"])
+            if key != "words" and chance.random() < 0.3:
+                words += ["ALPHA", *(["BY", chance.choice(["t:*->", "h:*->t"])] if "BY" in words else [])]
+            words = [chance.choice(["SORT", "SORT", "SORT_RO"]), key, *words, *["GET"] * (chance.random() < 0.02)]
+            if chance.random() < 0.2:
+                words = ["EVAL", "return redis.pcall(unpack(ARGV))", 0, *words]
+            commands = words, "LRANGE result 0 -1"
+            self.assertEqual(node.pipeline(*commands), redis.pipeline(*commands), words)
+
+    def test_tools_get_the_answers_of_a_plain_redis(self):
+        commands = ["CLUSTER SLOTS", "CLUSTER INFO", "READONLY", "READWRITE", "FUNCTION LIST", "ACL WHOAMI",
+                    "LATENCY LATEST", "LATENCY HISTORY command", "LATENCY RESET", "MODULE LIST",
+                    "COMMAND LIST FILTERBY PATTERN GETD*", "COMMAND LIST FILTERBY PATTERN slowlog|l*",
+                    "COMMAND LIST FILTERBY MODULE a", "COMMAND LIST FILTERBY a b", "COMMAND LIST a",
+                    "CONFIG SET MAXMEMORY-POLICY NoEviction", "CONFIG SET maxmemory 0mb timeout 0",
+                    "CONFIG SET timeout 0 slowlog-max-len 7", "CONFIG GET slowlog-max-len", "CONFIG SET timeout 0 save"]
+        redis, node = [self.connect(server).pipeline(*commands) for server in self.servers]
+        if self.is_redis_7_0:
+            self.assertEqual(dict(zip(commands, node)), dict(zip(commands, redis)))
+        self.assertAlmostEqual(self.servers[1].call("LASTSAVE"), time.time(), delta=60)
 
     def test_a_number_that_overflows_is_no_float(self):
         for server in self.servers:

@@ -103,6 +103,14 @@ class LimitTest(ServerTest):
         self.assertEqual(client.call("MGET", "a:redis", "a:grpc", "a:unread"), [b"1", b"1", None])
         self.assertEqual(node.post("lamppost.kv.v1.KvService/Get", key="a:redis")["version"], version)
 
+    def test_the_lfu_and_random_policies_act_like_their_lru_forms(self):
+        for given, own in ("volatile-lfu", "volatile-lru"), ("allkeys-random", "allkeys-lru"):
+            node = self.start_node(POLICY, given, "--redis-maxmemory", "128MiB")
+            self.assertIn(f"{POLICY} {given} acts like {own}", node.log())
+            self.assertEqual(self.connect(node).pipeline(f"CONFIG SET maxmemory 128mb maxmemory-policy {given}",
+                                                         "CONFIG GET maxmemory-policy"),
+                             ["OK", [b"maxmemory-policy", own.encode()]])
+
     def test_the_log_says_that_a_policy_needs_a_limit(self):
         node = self.start_node(POLICY, "allkeys-lru")
         wait_for("the warning", lambda: f"{POLICY} allkeys-lru evicts nothing" in node.log())

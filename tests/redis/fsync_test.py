@@ -18,7 +18,8 @@ QUIET_S = 0.3  # For a reply that must not arrive. On a slow machine, the tests 
 READ = "return(redis.call('GET',KEYS[1]))"
 
 CONTENTS = ["MSET changed old deleted old renamed old expiring old other old", "HSET hash field old", "SADD set a b",
-            "ZADD scores 1 a", "RPUSH emptied job", "HSET other-hash field old"]
+            "ZADD scores 1 a", "RPUSH emptied job", "HSET other-hash field old", "SADD names ed",
+            "RPUSH other-names ash"]
 WRITES = ["SET changed new", "SET created new", "DEL deleted", "RENAME renamed target", "EXPIRE expiring 3600",
           "HSET hash field new", "SREM set a", "ZADD scores 2 a", "LPOP emptied"]
 # Commands that change nothing, with their replies after the writes.
@@ -43,6 +44,10 @@ SHOWING_THE_WRITES = {
     "SCARD set": 1,
     "SUNION absent set": [b"b"],
     "SORT set ALPHA": [b"b"],
+    "SORT names BY nosort GET chang*": [b"new"],
+    "SORT names BY nosort GET delet*": [None],
+    "SORT names BY creat*": Error("ERR One or more scores can't be converted into double"),
+    "SORT_RO other-names ALPHA GET h*->field": [b"new"],
     "ZRANGEBYSCORE scores 0 1": [],
     "LPOP emptied": None,
     "BLPOP emptied 0.01": NULL_ARRAY,
@@ -52,13 +57,14 @@ SHOWING_THE_WRITES = {
     "EVAL return(redis.error_reply(redis.call('GET','changed')..'\\32value')) 0": Error("new value"),
     "SCAN 0 MATCH created COUNT 1000": [b"0", [b"created"]],
     "KEYS delete*": [],
-    "DBSIZE": 10,
+    "DBSIZE": 12,
 }
 SHOWING_OTHER_KEYS = {
     "PING": "PONG",
     "GET other": b"old",
     "GET absent": None,
     "HGETALL other-hash": [b"field", b"old"],
+    "SORT names BY nosort GET absent*": [None],
     "SET other new NX": None,
     "LPOP absent": None,
     "BLPOP absent 0.01": NULL_ARRAY,

@@ -89,6 +89,22 @@ class AtRedisTest(AtNodeTest):
 
 
 class OneNodeTest(ServerTest):
+    def test_the_lag_is_the_number_of_entries_that_a_group_can_still_read(self):
+        client = self.connect(self.start_node())
+
+        def progress_after(*commands):
+            [group] = client.pipeline(*commands, "XINFO GROUPS capped")[-1]
+            return group[group.index(b"entries-read") + 1], group[group.index(b"lag") + 1]
+
+        add, take = "XADD capped MAXLEN 10 * f v", "XREADGROUP GROUP g a {} NOACK STREAMS capped >".format
+        self.assertEqual(progress_after("XGROUP CREATE capped g 0 MKSTREAM", add, take("")), (1, 0))
+        self.assertEqual(progress_after(*[add] * 100), (1, 10))
+        self.assertEqual(progress_after(take("COUNT 3")), (94, 7))
+        [[last, _]] = client.call("XREVRANGE", "capped", "+", "-", "COUNT", 1)
+        self.assertEqual(progress_after(("XDEL", "capped", last)), (94, 6))
+        self.assertEqual(progress_after(add, take("")), (102, 0))
+        self.assertEqual(progress_after(add, "XTRIM capped MAXLEN 0"), (102, 0))
+
     def test_polls_that_find_nothing_rarely_write(self):
         node = self.start_node()
         client = self.connect(node)

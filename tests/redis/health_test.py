@@ -197,6 +197,18 @@ class FullDiskTest(HealthTest):
         make_primary(nodes[0], nodes)
         return nodes
 
+    def test_a_new_node_that_cannot_take_a_write_is_not_healthy(self):
+        node = self.enterContext(SmallDiskNode("A"))
+        node.ballast.write_bytes(bytes(DISK_BYTES - RESERVE_BYTES))
+        node.start()
+        wait_for("the advice", lambda: "enlarge the volume, delete keys, or lower --disk-reserve-bytes" in node.log())
+        wait_for("the port", lambda: node.post(KV + "Status"))
+        self.await_state(node, "disk_full")
+        self.assert_error(wait_for("the Redis port", lambda: node.call("PING")), "MISCONF")
+        node.ballast.unlink()
+        self.await_state(node, "serving")
+        self.assertEqual(node.call("SET", "a", 1), "OK")
+
     def write(self, node, prefix, mebibytes, *options):
         """Writes values that cannot be compressed. Returns the first error."""
         for i in range(mebibytes * 8):

@@ -6,8 +6,10 @@ import pathlib
 import pty
 import random
 import re
+import shutil
 import subprocess
 import time
+import unittest.mock
 
 from tests.redis.contents import contents, differing_keys, fill
 from tests.redis.resp import Error
@@ -17,6 +19,7 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_f
 MIB = 1 << 20
 DATABASES = 0, 1, 15
 LIMIT_S = 600
+REFUSED = 3
 
 
 class MovingTest(ServerTest):
@@ -99,7 +102,7 @@ class FindingsTest(MovingTest):
                       found["maxmemory-policy allkeys-lru"])
         self.source.call("CONFIG", "SET", "maxmemory-policy", "volatile-lfu")
         self.assertRegex(self.findings("import", self.redis, "--dry-run")["maxmemory-policy volatile-lfu"],
-                         "lacks this policy.* --redis-maxmemory-policy volatile-lru")
+                         "--redis-maxmemory-policy volatile-lfu, which evicts .* least recently")
 
     def test_dry_run_advises_no_policy_without_a_limit(self):
         self.source.pipeline("SET a 1", "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory 1", "GET a",
@@ -216,6 +219,119 @@ class RoundTripTest(MovingTest):
             self.assertEqual(copied.keys(), expected.keys())
             for key, expiry in expected.items():
                 self.assertAlmostEqual(copied[key], expiry, delta=0 if is_exact else 2000)
+
+
+class FilesTest(MovingTest):
+    """Imports the files of a Redis that is no longer there."""
+
+    def setUp(self):
+        self.node, self.data, self.temporary = self.start_node(), self.folder(), self.folder()
+        self.redis, self.source = self.start_redis("--dir", self.data)
+
+    def installed(self, **programs):
+        """Returns a PATH with only these servers. A text instead of a path is a script."""
+        folder = self.folder()
+        for name, program in programs.items():
+            path = folder / name.replace("_", "-")
+            path.write_text("#!/bin/sh\n" + (f'exec {program} "$@"' if os.path.exists(program) else program))
+            path.chmod(0o755)
+        return str(folder)
+
+    def start_import(self, path, servers=None):
+        servers = servers or self.installed(redis_server=self.redis.program)
+        return subprocess.Popen([PROGRAMS.cli, "--node", self.node.address, "import", path], text=True,
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                env={"PATH": servers, "TMPDIR": self.temporary})
+
+    def run_import(self, path, servers=None, exit_code=0):
+        def files():
+            return {each: (each.read_bytes(), each.stat().st_mtime_ns) for each in self.data.rglob("*.*")}
+
+        before, process = files(), self.start_import(path, servers)
+        output = process.communicate(timeout=LIMIT_S)[0]
+        self.assertEqual(process.returncode, exit_code, output)
+        self.assertTrue(files() == before, "the original has changed")
+        self.assertEqual(list(self.temporary.iterdir()), [])
+        return output
+
+    def start_aof(self):
+        self.source.call("CONFIG", "SET", "appendonly", "yes", "appendfsync", "always")
+        wait_for("the AOF", lambda: re.search(rb"aof_rewrite_in_progress:0\s+aof_rewrite_scheduled:0",
+                                              self.source.call("INFO", "persistence")))
+
+    def test_an_rdb_file_arrives_whole(self):
+        fill(self.source, large=5000)
+        fill_randomly(self.source, seed=4, keys=100)
+        self.source.call("SAVE")
+        self.run_import(self.data / "dump.rdb")
+        target = self.connect(self.node)
+        for database in DATABASES:
+            self.assertEqual(differing_keys(contents(target, database), contents(self.source, database)), [])
+            self.assertEqual(*[expiries(each, database, is_exact=True) for each in (target, self.source)])
+
+    def test_a_folder_gives_its_aof_and_so_does_each_part(self):
+        self.source.pipeline("SET a old", "SET b 1", "SAVE")
+        self.assertIn("reading " + str(self.data / "dump.rdb"), self.run_import(self.data))
+        self.start_aof()
+        self.source.call("SET", "a", "new")
+        [base], [rest] = self.data.glob("*/*.base.rdb"), self.data.glob("*/*.incr.aof")
+        single = self.folder() / "of-redis-6"
+        single.write_bytes(base.read_bytes() + rest.read_bytes())
+        for path in self.data, base.parent, base, rest, single:
+            self.node.call("FLUSHALL")
+            self.run_import(path)
+            self.assertEqual(self.node.call("MGET", "a", "b"), [b"new", b"1"], path)
+
+    def test_a_truncated_file_imports_nothing(self):
+        self.source.pipeline(*[("SET", i, i) for i in range(1000)], "SAVE")
+        whole = (self.data / "dump.rdb").read_bytes()
+        for size in 0, 3, 9, len(whole) // 2, len(whole) - 9, len(whole) - 1:
+            (self.data / "dump.rdb").write_bytes(whole[:size])
+            self.assertRegex(self.run_import(self.data, exit_code=REFUSED), "empty|truncated|cannot read it")
+        self.start_aof()
+        self.source.call("SET", "last", 1)
+        [rest] = self.data.glob("*/*.incr.aof")
+        os.truncate(rest, rest.stat().st_size - 2)
+        self.assertIn("truncated", self.run_import(self.data, exit_code=REFUSED))
+        self.assertEqual(self.node.call("DBSIZE"), 0)
+
+    def test_says_what_to_install(self):
+        self.source.pipeline("SET a 1", "SAVE")
+        dump, stub = self.data / "dump.rdb", "echo this image has no server; exit 2"
+        stubs = self.installed(redis_server=stub, valkey_server=stub)
+        self.assertRegex(self.run_import(dump, stubs, exit_code=REFUSED), "no server .*install redis-server")
+        self.run_import(dump, stubs + ":" + self.installed(valkey_server=self.redis.program))
+        self.assertIn("use lamppost import", subprocess.run([PROGRAMS.cli, "--node", self.node.address, "load", dump],
+                                                            capture_output=True, text=True).stderr)
+        dump.write_bytes(b"REDIS0099" + dump.read_bytes()[9:])
+        self.assertRegex(self.run_import(dump, exit_code=REFUSED), "version 99.*install redis-server")
+
+    def test_a_killed_import_leaves_no_copy_and_no_server(self):
+        self.source.pipeline("SET a 1", "SAVE")
+        pid = self.folder() / "pid"
+        slow = f'[ $1 = --version ] || echo $$ >{pid}; exec {self.redis.program} "$@" --key-load-delay 600000000'
+        process = self.start_import(self.data, self.installed(redis_server=slow))
+        server = pathlib.Path("/proc", wait_for("the server", lambda: pid.exists() and pid.read_text().strip()), "cwd")
+        self.assertEqual(server.stat().st_mode & 0o777, 0o700)
+        process.kill()
+        process.communicate()
+        wait_for("the server to end", lambda: not os.path.exists(server))
+        wait_for("the copy to vanish", lambda: not list(self.temporary.iterdir()))
+
+
+class ValkeyFilesTest(FilesTest):
+    def setUp(self):
+        if not os.environ.get("VALKEY"):
+            self.skipTest("$VALKEY is not set; ./run test --all installs it")
+        self.enterContext(unittest.mock.patch.dict(os.environ, REDIS_SERVER=os.environ["VALKEY"]))
+        super().setUp()
+
+    def test_a_server_that_cannot_read_the_file_gives_way(self):
+        self.source.pipeline("SET a 1", "SAVE")
+        redis = self.installed(redis_server=shutil.which("redis-server"))
+        self.assertIn("valkey-server for a file of Valkey", self.run_import(self.data, redis, exit_code=REFUSED))
+        self.run_import(self.data, redis + ":" + self.installed(valkey_server=self.redis.program))
+        self.assertEqual(self.node.call("GET", "a"), b"1")
 
 
 class ExportTest(RoundTripTest):

@@ -149,9 +149,9 @@ class OneNodeTest(ServerTest):
 
     def test_unsupported_commands_fail_and_name_the_documentation(self):
         client = self.connect(self.start_node())
-        for reply in client.pipeline("FCALL f 0", "MODULE LIST", "REPLICAOF no one"):
+        for reply in client.pipeline("FCALL f 0", "DUMP a", "REPLICAOF no one"):
             self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
-        for reply in client.pipeline("SORT a BY b", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
+        for reply in client.pipeline("MODULE LOAD a", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
 
     def test_a_node_that_is_no_member_answers_loading(self):

@@ -8,7 +8,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - The ids of new stream entries are given, unless the node has no peer.
 - XINFO has a known subcommand and its key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
-- SORT has neither BY nor GET, and ALPHA only with STORE, because Redis then compares bytes.
+- SORT has ALPHA only with STORE, because Redis then compares bytes. comparison_test.py has a case for BY and GET.
 - A bit offset is within the limit of a value.
 - HyperLogLogs have keys of their own, so they are never corrupt. Redis notices only some corruptions in PFADD.
 - Geo sets have keys of their own, too; see random_geo.py.
@@ -182,8 +182,8 @@ class Generator:
     def string_words(self):
         key, expiries = self.key(), ("EX", "PX", "EXAT", "PXAT")
         name = self.pick("GET", "GET", "GET", "SET", "SET", "SET", "SET", "SETEX", "PSETEX", "SETNX", "GETEX", "GETDEL",
-                         "GETSET", "MGET", "MSET", "MSETNX", "APPEND", "STRLEN", "GETRANGE", "SETRANGE", "INCR",
-                         "INCRBY", "DECR", "DECRBY")
+                         "GETSET", "MGET", "MSET", "MSETNX", "APPEND", "STRLEN", "GETRANGE", "SUBSTR", "SETRANGE",
+                         "INCR", "INCRBY", "DECR", "DECRBY")
         if name == "SET":
             options = self.some(lambda: self.option("NX", "XX", "GET", "GET", "KEEPTTL", *expiries), 0, 3)
             return [name, key, self.value(), *options]
@@ -200,7 +200,7 @@ class Generator:
             return [name, *self.some(lambda: [self.key()], 1, 5)]
         if name in ("MSET", "MSETNX"):
             return [name, *self.some(lambda: [self.key(), self.value()], 1, 3)]
-        if name == "GETRANGE":
+        if name in ("GETRANGE", "SUBSTR"):
             return [name, key, self.index(), self.index()]
         if name == "SETRANGE":
             return [name, key, self.index(), self.value()]

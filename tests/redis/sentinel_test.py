@@ -15,8 +15,13 @@ def address_of(node):
     return [node.host.encode(), b"%d" % node.redis_port]
 
 
-def switch_to(node, name=b"shop"):
-    return [b"+switch-master", b" ".join([name, *address_of(node) * 2])]
+def switch(old, new, name=b"shop"):
+    return [b"+switch-master", b" ".join([name, *address_of(old), *address_of(new)])]
+
+
+def other_sentinels(client):
+    rows = [dict(zip(row[::2], row[1::2])) for row in client.call("SENTINEL", "SENTINELS", "shop")]
+    return [(row[b"ip"].decode(), int(row[b"port"]), row[b"flags"]) for row in rows]
 
 
 class OneNodeTest(ServerTest):
@@ -63,7 +68,7 @@ class OneNodeTest(ServerTest):
         listener.send(encode("PING"))
         # The node may have become the primary just after the subscription.
         while (message := listener.read()) != [b"pong", b""]:
-            self.assertEqual(message[2:], switch_to(self.node, b"mymaster"))
+            self.assertEqual(message[2:], switch(self.node, self.node, b"mymaster"))
 
     def test_import_asks_for_the_master(self):
         port = self.start_sentinel().socket.getpeername()[1]
@@ -117,6 +122,32 @@ class TlsTest(TlsPairTest):
         wait_for("a master", lambda: client.call(*ASK) == address_of(node))
 
 
+class OneMachineTest(ServerTest):
+    def start_nodes(self, *options_of_a):
+        """Returns the primary A, its replica B, and their Sentinel ports."""
+        ports = reserve_port(), reserve_port()
+        a, b = [self.enterContext(RedisNode(name, "--redis-sentinel-port", port)) for name, port in zip("AB", ports)]
+        a.options += ["--peers", b.address, *options_of_a]
+        b.options += ["--peers", a.address]
+        start(a, b)
+        make_primary(a, [a, b])
+        return a, b, ports
+
+    def test_each_node_learns_the_ports_of_the_other_one(self):
+        a, _, ports = self.start_nodes()
+        for port, other in ports, ports[::-1]:
+            client = self.enterContext(Connection(port))
+            wait_for("the other node", lambda: other_sentinels(client) == [("127.0.0.1", other, b"sentinel")])
+            wait_for("the master", lambda: client.call(*ASK) == address_of(a))
+
+    def test_both_nodes_name_the_announced_address(self):
+        _, _, ports = self.start_nodes("--redis-sentinel-announce", "a.example:7000")
+        for port in ports:
+            client = self.enterContext(Connection(port))
+            wait_for("the master", lambda: client.call(*ASK) == [b"a.example", b"7000"])
+        self.assertEqual(other_sentinels(client), [("a.example", ports[0], b"sentinel")])
+
+
 class FailoverTest(ServerTest):
     def setUp(self):
         self.a, self.b, self.witness, self.router = self.enterContext(three_hosts("--redis-sentinel-port", 26379))
@@ -124,35 +155,49 @@ class FailoverTest(ServerTest):
     def sentinel(self, node):
         return self.enterContext(Connection(26379, host=node.host))
 
-    def subscriber(self, node):
+    def subscriber(self, node, master):
         client = self.sentinel(node)
-        self.assertEqual(client.call(*ASK), address_of(node))
+        wait_for("the master", lambda: client.call(*ASK) == address_of(master))
         client.call("SUBSCRIBE", "+switch-master")
         return client
 
-    def test_the_primary_announces_itself_whenever_clients_may_have_to_leave_its_peer(self):
-        a, b = self.a, self.b
-        at_b, everything = self.subscriber(b), self.sentinel(b)
-        everything.call("PSUBSCRIBE", "*")
-        make_primary(b, [a, b])
-        self.assertEqual(at_b.read(), [b"message", *switch_to(b)])
-        self.assertEqual(everything.read(), [b"pmessage", b"*", *switch_to(b, b"mymaster")])
+    def await_switch(self, subscriber, old, new):
+        """The announcement of the old master may have come just after the subscription."""
+        while (message := subscriber.read()[1:]) != switch(old, new):
+            self.assertEqual(message, switch(new, old))
 
-        for primary in b, a:
-            self.assertIs(wait_until_protected(a, b), primary)
-            at_a = self.subscriber(a)
-            b.kill()
-            self.assertEqual(at_a.read(), [b"message", *switch_to(a)])
-            start(b)
+    def test_both_nodes_name_the_primary_and_announce_each_new_one(self):
+        a, b = self.a, self.b
+        subscribers = [self.subscriber(node, master=a) for node in (a, b)]
+        make_primary(b, [a, b])
+        for node, subscriber in zip((a, b), subscribers):
+            self.await_switch(subscriber, a, b)
+            client = self.sentinel(node)
+            self.assertEqual(client.call(*ASK), address_of(b))
+            self.assertEqual(client.call("SENTINEL", "MASTERS")[0][3:6:2], address_of(b))
+        wait_until_protected(a, b)
+        b.kill()
+        self.await_switch(subscribers[0], b, a)
+
+    def test_a_node_lists_the_other_one_while_it_is_down_and_after_its_own_restart(self):
+        a, b = self.a, self.b
+        wait_for("the list", lambda: other_sentinels(self.sentinel(b)) == [(a.host, 26379, b"sentinel")])
+        a.kill()
+        self.subscriber(b, master=b)
+        self.assertEqual(other_sentinels(self.sentinel(b)), [(a.host, 26379, b"sentinel")])
+        b.kill()
+        start(b)
+        self.assertEqual(other_sentinels(self.sentinel(b)), [(a.host, 26379, b"sentinel")])
 
     def test_a_node_that_may_not_serve_names_no_master(self):
         a, b = self.a, self.b
-        asker, at_a, at_b = self.sentinel(a), self.subscriber(a), self.subscriber(b)
+        asker, at_a, at_b = self.sentinel(a), self.subscriber(a, master=a), self.subscriber(b, master=a)
         with self.router.cut(a, b, self.witness):
-            self.assertEqual(at_b.read(), [b"message", *switch_to(b)])
-            self.assertEqual(asker.pipeline(ASK, "SENTINEL MASTERS"), [NULL_ARRAY, []])
+            self.await_switch(at_b, a, b)
+            wait_for("A to stop waiting", lambda: asker.call(*ASK) != NULL_ARRAY)
+            self.assert_error(asker.call(*ASK), "IDONTKNOW")
+            self.assertEqual(asker.call("SENTINEL", "MASTERS"), [])
             for reply in self.sentinel(a).pipeline("HELLO 3", "AUTH x", "PING", "SENTINEL MASTER shop"):
                 self.assert_error(reply, "LOADING")
-        wait_until_protected(a, b)
-        wait_for("the replica to name itself", lambda: asker.call(*ASK) == address_of(a))
-        self.assertEqual(at_a.call("PING"), [b"pong", b""], "the subscriber stays, and A has announced nothing")
+        self.await_switch(at_a, a, b)
+        self.assertEqual(asker.call(*ASK), address_of(b))

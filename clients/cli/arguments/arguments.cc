@@ -479,11 +479,14 @@ void AddRedisVerbs(CLI::App* app, RawArguments* raw) {
   const std::string footer =
       "Copies all databases unless the URL names one, and replaces keys that exist. REDISCLI_AUTH can hold\n"
       "the password. Lists the keys and features that will not work the same, and then exits with 7.\n";
-  CLI::App* in = app->add_subcommand("import", "Copy the keys of a running Redis");
+  CLI::App* in = app->add_subcommand("import", "Copy the keys of a running Redis, or of its files");
   AddRedisOptions(in, raw);
+  in->get_option("URL")->description(
+      "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or a dump.rdb, an AOF or their folder");
   in->footer(
       footer +
-      "--dry-run needs no node, and also checks the commands and the eviction policy that Redis uses.");
+      "--dry-run needs no node, and also checks the commands and the eviction policy that Redis uses.\n"
+      "A file needs an installed redis-server or valkey-server, which reads a copy of it in TMPDIR.");
   CLI::App* out = app->add_subcommand("export", "Copy the keys into a running Redis");
   AddRedisOptions(out, raw);
   out->get_option("--replicas")

@@ -1,4 +1,4 @@
-// The import command: copies the keys of a running Redis.
+// The import command: copies the keys of a running Redis, or of its files.
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -30,7 +30,7 @@ class Importer {
   // Returns the exit code.
   int Run(const RedisInfo& info, const std::vector<int>& databases) {
     absl::Status read = SurveyState(redis_, info, &report_);
-    if (read.ok() && loader_ == nullptr) SurveyUse(info, &report_);
+    if (read.ok() && loader_ == nullptr && !ImportsFile(context_->arguments())) SurveyUse(info, &report_);
     for (const int database : databases) {
       if (read.ok()) read = CopyDatabase(database);
     }

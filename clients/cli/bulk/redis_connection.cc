@@ -162,7 +162,9 @@ absl::StatusOr<std::optional<absl::Duration>> RedisConnection::ClockLead() {
 }
 
 absl::Status RedisConnection::Connect() {
-  absl::StatusOr<RedisSocket> socket = RedisSocket::Open(url_.address, tls_.get(), Timeout());
+  absl::StatusOr<RedisSocket> socket = url_.socket_path.empty()
+                                           ? RedisSocket::Open(url_.address, tls_.get(), Timeout())
+                                           : RedisSocket::OpenPath(url_.socket_path, Timeout());
   if (!socket.ok()) return socket.status();
   socket_.emplace(*std::move(socket));
   std::vector<RedisCommand> commands;
@@ -178,9 +180,9 @@ absl::Status RedisConnection::Connect() {
   const absl::StatusOr<std::vector<RedisReply>> replies = Exchange(commands);
   if (!replies.ok()) return replies.status();
   if (ParseRedisInfo(replies->back()).Text("redis_mode") == "sentinel") {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
-                     absl::StrCat(url_.address.HostPort(),
-                                  " is a Sentinel, which has no keys; give the address of its master"));
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
+        absl::StrCat(url_.Place(), " is a Sentinel, which has no keys; give the address of its master"));
   }
   for (size_t i = 0; i < required; ++i) {
     if ((*replies)[i].is_error) return Rejection(commands[i], (*replies)[i]);
@@ -202,14 +204,14 @@ absl::StatusOr<std::vector<RedisReply>> RedisConnection::Exchange(const std::vec
   const auto error = std::ranges::find_if(*replies, IsTemporaryError);
   if (error == replies->end()) return replies;
   return MakeError(absl::StatusCode::kUnavailable, reasons::kNoAnswer,
-                   absl::StrCat("Redis at ", url_.address.HostPort(), " is still not ready: ", error->text));
+                   absl::StrCat("Redis at ", url_.Place(), " is still not ready: ", error->text));
 }
 
 absl::Status RedisConnection::Rejection(const RedisCommand& command, const RedisReply& reply) const {
   const bool needs_password = absl::StartsWith(reply.text, "NOAUTH");
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
-                   absl::StrCat("Redis at ", url_.address.HostPort(), " has rejected ", command[0], ": ",
-                                reply.text, needs_password ? " Set REDISCLI_AUTH to the password." : ""));
+                   absl::StrCat("Redis at ", url_.Place(), " has rejected ", command[0], ": ", reply.text,
+                                needs_password ? " Set REDISCLI_AUTH to the password." : ""));
 }
 
 absl::Duration RedisConnection::Timeout() const {

@@ -25,6 +25,9 @@ struct RedisUrl {
   std::string user;  // Empty: the default user.
   std::string password;
   std::optional<int> database;
+  std::string socket_path;  // Of a Unix socket. Unless it is empty, it replaces the address.
+
+  std::string Place() const { return socket_path.empty() ? address.HostPort() : "a Unix socket"; }
 };
 
 // Parses redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]. USER and PASSWORD may contain %XX. The message

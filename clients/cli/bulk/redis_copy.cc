@@ -1,13 +1,17 @@
 #include "clients/cli/bulk/redis_copy.h"
 
 #include <cstdlib>
+#include <filesystem>
 #include <limits>
 #include <memory>
+#include <system_error>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/time/clock.h"
+#include "clients/cli/bulk/redis_files.h"
 #include "clients/cli/context/context.h"
 #include "services/common/text.h"
 
@@ -30,14 +34,59 @@ absl::StatusOr<RedisDatabases> FindDatabases(RedisConnection* redis, std::option
   return databases;
 }
 
+absl::Time DeadlineOf(Context* context) {
+  const std::optional<int64_t> remaining_ms = context->RemainingMs();
+  return remaining_ms ? absl::Now() + absl::Milliseconds(*remaining_ms) : absl::InfiniteFuture();
+}
+
+int WithRedisAt(Context* context, const RedisUrl& url, std::shared_ptr<SSL_CTX> tls, const RedisCopy& copy) {
+  InterruptNotice notice;
+  if (!context->arguments().redis.is_dry_run) {
+    notice.Arm(
+        "\nlamppost: interrupted, so the copy is incomplete, possibly within a key; run the command again\n",
+        kExitFailed);
+  }
+  RedisConnection redis(url, std::move(tls), DeadlineOf(context));
+  const absl::StatusOr<RedisInfo> info = redis.Info("all");
+  if (!info.ok()) return context->Report(info.status());
+  if (!info->Text("lamppost_version").empty()) {
+    return context->ReportUsage(absl::StrCat(
+        url.Place(), " is a Lamppost node, not Redis; check the port, or copy with dump and load"));
+  }
+  const absl::StatusOr<RedisDatabases> databases = FindDatabases(&redis, url.database);
+  if (!databases.ok()) return context->Report(databases.status());
+  return copy(&redis, *info, *databases);
+}
+
+int WithRedisFile(Context* context, const RedisCopy& copy) {
+  const std::string& path = context->arguments().redis.url;
+  const absl::StatusOr<std::filesystem::path> file = FindRedisFile(path);
+  if (!file.ok()) return context->Report(file.status());
+  if (*file != path && context->arguments().format != OutputFormat::kJson)
+    *context->io().err << "lamppost: reading " << file->string() << std::endl;
+  const auto server = RedisFileServer::Start(*file, DeadlineOf(context));
+  if (!server.ok()) return context->Report(server.status());
+  RedisUrl url;
+  url.socket_path = (*server)->socket_path();
+  return WithRedisAt(context, url, /*tls=*/nullptr, copy);
+}
+
 }  // namespace
 
-int WithRedis(Context* context,
-              const std::function<int(RedisConnection*, const RedisInfo&, const RedisDatabases&)>& copy) {
+bool ImportsFile(const Arguments& arguments) {
+  std::error_code error;
+  return arguments.verb == Verb::kImport && !absl::StrContains(arguments.redis.url, "://") &&
+         (std::filesystem::exists(arguments.redis.url, error) || error);
+}
+
+int WithRedis(Context* context, const RedisCopy& copy) {
+  if (ImportsFile(context->arguments())) return WithRedisFile(context, copy);
   absl::StatusOr<RedisUrl> url = ParseRedisUrl(context->arguments().redis.url);
   if (!url.ok()) {
-    const char* const for_files = context->arguments().verb == Verb::kImport ? "load" : "dump";
-    return context->ReportUsage(absl::StrCat(url.status().message(), "; for a file, use ", for_files));
+    const bool is_import = context->arguments().verb == Verb::kImport;
+    return context->ReportUsage(absl::StrCat(
+        url.status().message(),
+        is_import ? ", or the path of an existing RDB file, AOF or folder" : "; for a file, use dump"));
   }
   if (const char* password = std::getenv("REDISCLI_AUTH"); password != nullptr && url->password.empty())
     url->password = password;
@@ -48,25 +97,7 @@ int WithRedis(Context* context,
   const absl::StatusOr<std::shared_ptr<SSL_CTX>> tls =
       is_tls ? MakeRedisTls(files) : std::shared_ptr<SSL_CTX>();
   if (!tls.ok()) return context->ReportUsage(tls.status().message());
-  InterruptNotice notice;
-  if (!context->arguments().redis.is_dry_run) {
-    notice.Arm(
-        "\nlamppost: interrupted, so the copy is incomplete, possibly within a key; run the command again\n",
-        kExitFailed);
-  }
-  const std::optional<int64_t> remaining_ms = context->RemainingMs();
-  RedisConnection redis(
-      *url, *tls, remaining_ms ? absl::Now() + absl::Milliseconds(*remaining_ms) : absl::InfiniteFuture());
-  const absl::StatusOr<RedisInfo> info = redis.Info("all");
-  if (!info.ok()) return context->Report(info.status());
-  if (!info->Text("lamppost_version").empty()) {
-    return context->ReportUsage(
-        absl::StrCat(url->address.HostPort(),
-                     " is a Lamppost node, not Redis; check the port, or copy with dump and load"));
-  }
-  const absl::StatusOr<RedisDatabases> databases = FindDatabases(&redis, url->database);
-  if (!databases.ok()) return context->Report(databases.status());
-  return copy(&redis, *info, *databases);
+  return WithRedisAt(context, *url, *tls, copy);
 }
 
 CopyReport::CopyReport(Context* context, absl::string_view verb, std::optional<uint64_t> keys)

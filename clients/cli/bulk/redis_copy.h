@@ -25,10 +25,14 @@ struct RedisDatabases {
   uint64_t keys = 0;
 };
 
-// Connects to the Redis of the command line, and returns the exit code of `copy`. Reports a failure to
-// connect. Rejects the Redis port of a node, where a copy could overwrite the keys that it is reading.
-int WithRedis(Context* context,
-              const std::function<int(RedisConnection*, const RedisInfo&, const RedisDatabases&)>& copy);
+// Whether the command line names a file or folder of Redis instead of a URL.
+bool ImportsFile(const Arguments& arguments);
+
+// Connects to the Redis of the command line, or starts one for its file, and returns the exit code of `copy`.
+// Reports a failure to connect. Rejects the Redis port of a node, where a copy could overwrite the keys that
+// it is reading.
+using RedisCopy = std::function<int(RedisConnection*, const RedisInfo&, const RedisDatabases&)>;
+int WithRedis(Context* context, const RedisCopy& copy);
 
 // Prints the findings of a copy, its progress, and its summary. Not thread-safe.
 class CopyReport {

@@ -106,16 +106,26 @@ RedisSocket::RedisSocket(redisContext* context, std::string server)
   LAMPPOST_CHECK(context_ != nullptr && parser_ != nullptr, "hiredis is out of memory");
 }
 
-absl::StatusOr<RedisSocket> RedisSocket::Open(const Address& address, SSL_CTX* tls, absl::Duration timeout) {
-  redisContext* const context =
-      redisConnectWithTimeout(address.host.c_str(), address.port, SocketTimeout(timeout));
-  RedisSocket socket(context, address.HostPort());
+absl::StatusOr<RedisSocket> RedisSocket::Adopt(redisContext* context, std::string server,
+                                               absl::Duration timeout) {
+  RedisSocket socket(context, std::move(server));
   if (context->err != 0 || redisSetTimeout(context, SocketTimeout(timeout)) != REDIS_OK)
     return socket.NoAnswer(context->errstr);
   socket.stream_.reset(BIO_new_socket(context->fd, BIO_NOCLOSE));
-  if (tls == nullptr) return socket;
-  if (absl::Status status = socket.StartTls(tls, address.host); !status.ok()) return status;
   return socket;
+}
+
+absl::StatusOr<RedisSocket> RedisSocket::Open(const Address& address, SSL_CTX* tls, absl::Duration timeout) {
+  absl::StatusOr<RedisSocket> socket =
+      Adopt(redisConnectWithTimeout(address.host.c_str(), address.port, SocketTimeout(timeout)),
+            address.HostPort(), timeout);
+  if (!socket.ok() || tls == nullptr) return socket;
+  if (absl::Status status = socket->StartTls(tls, address.host); !status.ok()) return status;
+  return socket;
+}
+
+absl::StatusOr<RedisSocket> RedisSocket::OpenPath(const std::string& path, absl::Duration timeout) {
+  return Adopt(redisConnectUnixWithTimeout(path.c_str(), SocketTimeout(timeout)), "a Unix socket", timeout);
 }
 
 absl::Status RedisSocket::StartTls(SSL_CTX* tls, const std::string& host) {

@@ -1,4 +1,4 @@
-// One blocking TCP or TLS connection to a Redis server. hiredis connects and parses replies. It is built
+// One blocking connection to a Redis server. hiredis connects and parses replies. It is built
 // without TLS, so OpenSSL moves the bytes.
 #ifndef LAMPPOST_CLIENTS_CLI_BULK_REDIS_SOCKET_H_
 #define LAMPPOST_CLIENTS_CLI_BULK_REDIS_SOCKET_H_
@@ -46,6 +46,8 @@ class RedisSocket {
  public:
   // `tls`: null for plain text. Otherwise, the server's certificate must name the host of the address.
   static absl::StatusOr<RedisSocket> Open(const Address& address, SSL_CTX* tls, absl::Duration timeout);
+  // For a Unix socket.
+  static absl::StatusOr<RedisSocket> OpenPath(const std::string& path, absl::Duration timeout);
 
   // Sends all commands at once, and returns one reply for each.
   absl::StatusOr<std::vector<RedisReply>> Exchange(const std::vector<RedisCommand>& commands,
@@ -53,13 +55,15 @@ class RedisSocket {
 
  private:
   RedisSocket(redisContext* context, std::string server);
+  // Takes the context, also if it has failed to connect.
+  static absl::StatusOr<RedisSocket> Adopt(redisContext* context, std::string server, absl::Duration timeout);
   absl::Status StartTls(SSL_CTX* tls, const std::string& host);
   absl::Status NoAnswer(absl::string_view why) const;
 
   std::unique_ptr<redisContext, void (*)(redisContext*)> context_;  // Owns the descriptor.
   std::unique_ptr<redisReader, void (*)(redisReader*)> parser_;
   std::unique_ptr<BIO, void (*)(BIO*)> stream_;
-  std::string server_;  // host:port
+  std::string server_;  // For messages.
 };
 
 }  // namespace lamppost::cli

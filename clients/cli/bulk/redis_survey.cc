@@ -24,10 +24,9 @@
 namespace lamppost::cli {
 namespace {
 
-// An import, or redis-cli, sends these commands and does without them. Redis 6 counts ACL USERS as "acl".
-constexpr absl::string_view kCommandsOfTools[] = {"acl",          "acl|users",   "client|no-touch",
-                                                  "command|docs", "ft._list",    "function|list",
-                                                  "hpttl",        "xinfo|groups"};
+// An import, or redis-cli, sends these commands and does without them.
+constexpr absl::string_view kCommandsOfTools[] = {"acl|users", "client|no-touch", "command|docs",
+                                                  "ft._list",  "hpttl",           "xinfo|groups"};
 
 // For Redis, these commands are cheap on a string of any size.
 constexpr absl::string_view kRewritingCommands[] = {"append", "bitfield", "expire",  "expireat",
@@ -157,14 +156,13 @@ absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyRepo
 namespace {
 
 void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
-  const bool is_known = policy == "noeviction" || policy == "volatile-ttl" || absl::EndsWith(policy, "-lru");
-  const std::string closest = absl::StartsWith(policy, "volatile") ? "volatile-lru" : "allkeys-lru";
+  const bool is_replaced = absl::EndsWith(policy, "-lfu") || absl::EndsWith(policy, "-random");
   // A hosted Redis may hide its limit. Without one, a node would evict nothing.
-  const std::string limit = " --redis-maxmemory " + (bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max));
   report->Differs(
       absl::StrCat("maxmemory-policy ", policy),
-      absl::StrCat(is_known ? "" : "a node lacks this policy; for the closest one, ", "start the nodes with",
-                   limit, " --redis-maxmemory-policy ", is_known ? policy : closest));
+      absl::StrCat("start the nodes with --redis-maxmemory ",
+                   bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max), " --redis-maxmemory-policy ", policy,
+                   is_replaced ? ", which evicts the keys that were used least recently" : ""));
 }
 
 }  // namespace

@@ -769,7 +769,8 @@ void Driver::CheckDisk() {
   if (node_->is_disk_full() == was_full) return;
   Log(was_full ? LogLevel::kInfo : LogLevel::kError,
       was_full ? "the disk has free space again: accepting writes"
-               : "the disk is full: rejecting writes except deletions",
+               : "the disk is full: rejecting writes except deletions; enlarge the volume, delete keys, or "
+                 "lower --disk-reserve-bytes",
       {{"free_bytes", *free_bytes},
        {"compaction_bytes", *free_bytes - spare_bytes},
        {"reserve_bytes", options_.disk_reserve_bytes}});

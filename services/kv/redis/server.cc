@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "services/kv/redis/net/port.h"
 #include "services/kv/redis/session/dispatch.h"
 #include "services/server/listener.h"
@@ -18,14 +19,7 @@ constexpr size_t kQueuedConnectionsMax = 32;
 }  // namespace
 
 std::string CommandNames() {
-  const CommandTable table = NewCommandTable();
-  std::string lines;
-  for (const Command& command : table.all()) {
-    absl::StrAppend(&lines, command.name, "\n");
-    for (const auto& [subcommand, arity] : command.Subcommands())
-      absl::StrAppend(&lines, command.name, "|", subcommand, "\n");
-  }
-  return lines;
+  return absl::StrCat(absl::StrJoin(NewCommandTable().Names(), "\n"), "\n");
 }
 
 Server::Server(Options options, const security::ServerTls* tls, ConnectionGuard* guard)
@@ -113,6 +107,11 @@ void Server::OnKeyChanges(absl::Span<const KeyChange> changes) {
 
 void Server::OnGroup(const PeerCounts& peers, absl::Span<const KeyChange> changes) {
   port_->hub()->OnGroup(peers, changes);
+}
+
+void Server::SetPairAddresses(PairAddresses addresses) {
+  port_->Post(
+      0, [this, addresses = std::move(addresses)] { port_->sentinel_watch()->set_addresses(addresses); });
 }
 
 bool Server::AreTunnelsFailing() const {

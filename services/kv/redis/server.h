@@ -20,6 +20,7 @@
 #include "services/common/address.h"
 #include "services/kv/core/value/key_changes.h"
 #include "services/kv/redis/session/options.h"
+#include "services/kv/redis/session/pair_addresses.h"
 #include "services/security/tls.h"
 #include "services/server/connection_guard.h"
 #include "services/server/metrics.h"
@@ -62,6 +63,8 @@ class Server : public prometheus::Collectable {
   void OnGroup(const PeerCounts& peers, absl::Span<const KeyChange> changes);
   // For DriverOptions::on_publish.
   void OnPublish();
+  // For the answers of the Sentinel port.
+  void SetPairAddresses(PairAddresses addresses);
   // Whether new clients wait, because the node cannot pass them on to its primary.
   bool AreTunnelsFailing() const;
 

@@ -318,6 +318,23 @@ class WithoutHeartbeats : public grpc::experimental::ServerInterceptorFactoryInt
   const std::shared_ptr<ServerInterceptorFactoryInterface> next_;
 };
 
+v1::ShareSettingsRequest SettingsToShare(const Settings& settings) {
+  v1::ShareSettingsRequest shared;
+  for (const auto& [name, value] : OptionsThatClientsNotice(settings))
+    (*shared.mutable_options())[name] = value;
+  if (settings.redis) shared.set_redis_port(settings.redis->port);
+  if (settings.sentinel) shared.set_sentinel_port(settings.sentinel->port);
+  if (settings.sentinel_announced) shared.set_announced_address(settings.sentinel_announced->HostPort());
+  return shared;
+}
+
+// Returns nothing for the port 0, and for a host that is no name or IP address.
+std::optional<Address> AddressOf(const std::string& host, uint32_t port) {
+  const absl::StatusOr<Address> address =
+      ParseAddress(Address{.host = host, .port = static_cast<int>(port)}.HostPort());
+  return address.ok() ? std::make_optional(*address) : std::nullopt;
+}
+
 DriverOptions MakeDriverOptions(const Settings& settings) {
   DriverOptions options;
   options.has_redis_port = settings.redis.has_value();
@@ -462,7 +479,8 @@ absl::Status Node::Serve() {
   driver_->SetVersionVectorListener([this] { kv_service_->WakeWatches(); });
   heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), faults_.get());
   shared_settings_ =
-      std::make_unique<SharedSettings>(OptionsThatClientsNotice(settings_), UsersGate(), node_context_.get());
+      std::make_unique<SharedSettings>(SettingsToShare(settings_), UsersGate(), node_context_.get(),
+                                       std::bind_front(&Node::LearnAddresses, this));
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(), shared_settings_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
@@ -580,6 +598,10 @@ void Node::CreateRedisServer() {
   options.gate = UsersGate();
   options.plain_text_networks = settings_.redis_plain_text_networks;
   redis_server_ = std::make_shared<redis::Server>(std::move(options), tls_.get(), server_->guard());
+  if (!settings_.sentinel) return;
+  redis::PairAddresses known = ReadSentinelFile(storage_->directory());
+  if (known.own_redis) known.own_redis = AddressOf(known.own_redis->host, settings_.redis->port);
+  redis_server_->SetPairAddresses(std::move(known));
 }
 
 absl::Status Node::ServeMetrics() {
@@ -725,6 +747,25 @@ void Node::ShareSettings(uint64_t now_ms) {
     if (peers[i].link().IsReplicating() && peers[i].last_refusal() == Refusal::kNone)
       links_->Share(i, shared_settings_->Own(), now_ms);
   }
+}
+
+// Unless a node announces another address, clients are sent to the host at which its peer reaches it.
+void Node::LearnAddresses(const v1::ShareSettingsRequest& of_peer) {
+  const std::vector<Peer>& peers = replica_->peers();
+  const auto peer = std::ranges::find_if(peers, [&](const Peer& each) {
+    return !each.is_retired() && each.node_id() == of_peer.clock().node_id();
+  });
+  if (!settings_.sentinel || peer == peers.end()) return;
+  const Address reached = {.host = ParseAddress(peer->address()).value_or(Address()).host,
+                           .port = static_cast<int>(of_peer.redis_port())};
+  const Address named = ParseAddress(of_peer.announced_address()).value_or(reached);
+  const redis::PairAddresses addresses = {
+      .own_redis = AddressOf(of_peer.receiver_host(), settings_.redis->port),
+      .peer_redis = AddressOf(named.host, named.port),
+      .peer_sentinel = AddressOf(named.host, of_peer.sentinel_port())};
+  redis_server_->SetPairAddresses(addresses);
+  const absl::Status saved = WriteSentinelFile(storage_->directory(), addresses);
+  if (!saved.ok()) Log(LogLevel::kWarn, std::string(saved.message()));
 }
 
 // The proxy sends the tokens of clients, so its connections accept only the peer's certificate.

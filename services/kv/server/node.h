@@ -141,6 +141,7 @@ class Node : private Outbox {
   void ReportAlive();
   void FollowRoute();
   void ShareSettings(uint64_t now_ms);
+  void LearnAddresses(const v1::ShareSettingsRequest& of_peer);
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
   absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;

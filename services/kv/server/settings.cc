@@ -115,6 +115,20 @@ void DeclareSentinel(CLI::App* app, Flags* flags) {
       ->type_name("ADDRESS");
 }
 
+// The policies of Redis that a node lacks. Each acts like the lru policy for the same keys.
+constexpr absl::string_view kOtherPolicyNames[] = {"allkeys-lfu", "allkeys-random", "volatile-lfu",
+                                                   "volatile-random"};
+
+std::vector<std::string> PolicyNames() {
+  std::vector<std::string> names(kEvictionPolicyNames.begin(), kEvictionPolicyNames.end());
+  for (const absl::string_view name : kOtherPolicyNames) names.emplace_back(name);
+  return names;
+}
+
+std::string OwnPolicyName(const std::string& name) {
+  return std::ranges::count(kOtherPolicyNames, name) == 0 ? name : name.substr(0, name.find('-')) + "-lru";
+}
+
 void DeclareStorage(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
@@ -153,11 +167,9 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
   app->add_option(
          "--redis-maxmemory-policy", flags->redis_policy,
          "Choose the keys to evict at that limit. allkeys-lru: those used least recently; volatile-lru: "
-         "the same among those with an expiry; volatile-ttl: those that expire first; if not given, "
-         "noeviction")
-      ->check(
-          CLI::IsMember(std::vector<std::string>(kEvictionPolicyNames.begin(), kEvictionPolicyNames.end()))
-              .description(""))
+         "the same among those with an expiry; volatile-ttl: those that expire first; the lfu and "
+         "random policies of Redis act like their lru forms; if not given, noeviction")
+      ->check(CLI::IsMember(PolicyNames()).description(""))
       ->type_name("POLICY");
   AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
                 "Keep this much data in memory, at least 2MiB, half as records and half as blocks of files; "
@@ -364,7 +376,8 @@ EvictionOptions EvictionOptionsOf(const Flags& flags, uint64_t memory_bytes_max)
   constexpr uint64_t kReadsBytesMax = uint64_t{256} << 20;
   EvictionOptions options;
   for (size_t i = 0; i < kEvictionPolicyNames.size(); ++i) {
-    if (flags.redis_policy == kEvictionPolicyNames[i]) options.policy = static_cast<EvictionPolicy>(i);
+    if (OwnPolicyName(flags.redis_policy) == kEvictionPolicyNames[i])
+      options.policy = static_cast<EvictionPolicy>(i);
   }
   options.live_bytes_max = flags.redis_maxmemory;
   options.recent_reads_max = std::min(memory_bytes_max / 64, kReadsBytesMax) / RecentReads::kSlotBytes;
@@ -384,6 +397,11 @@ absl::Status TakeRedisOptions(const Flags& flags, Settings* settings) {
   }
   settings->redis_socket = flags.redis_socket;
   settings->eviction = EvictionOptionsOf(flags, settings->memory_bytes_max);
+  if (const std::string own = OwnPolicyName(flags.redis_policy); own != flags.redis_policy) {
+    settings->warnings.push_back(absl::StrCat("--redis-maxmemory-policy ", flags.redis_policy, " acts like ",
+                                              own,
+                                              ": the node evicts the keys that were used least recently"));
+  }
   if (settings->eviction.policy != EvictionPolicy::kNoEviction && !settings->eviction.MayEvict()) {
     settings->warnings.push_back(absl::StrCat(
         "--redis-maxmemory-policy ", flags.redis_policy,

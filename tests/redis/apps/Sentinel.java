@@ -1,7 +1,9 @@
-// A client for sentinel_clients_test.py. Its argument is "lettuce" or "jedis".
+// A client for sentinel_clients_test.py. Its argument is "lettuce", "jedis" or "redisson".
 import io.lettuce.core.RedisClient;
 import java.util.Set;
 import java.util.function.LongSupplier;
+import org.redisson.Redisson;
+import org.redisson.config.Config;
 import redis.clients.jedis.JedisSentinelPool;
 
 public class Sentinel {
@@ -26,8 +28,19 @@ public class Sentinel {
     };
   }
 
+  static LongSupplier redisson() {
+    var config = new Config().setPassword(PASSWORD);
+    var servers = config.useSentinelServers().setMasterName(MASTER);
+    for (var address : SENTINELS.split(",")) servers.addSentinelAddress("redis://" + address);
+    return Redisson.create(config).getAtomicLong(COUNTER)::incrementAndGet;
+  }
+
   public static void main(String[] arguments) throws InterruptedException {
-    var increment = arguments[0].equals("lettuce") ? lettuce() : jedis();
+    var increment = switch (arguments[0]) {
+      case "lettuce" -> lettuce();
+      case "jedis" -> jedis();
+      default -> redisson();
+    };
     while (true) {
       try {
         System.out.println(increment.getAsLong());

@@ -73,6 +73,7 @@ case $1 in
     ;;
   sentinel_clients)
     for tool in REDIS_PYTHON REDIS_NODE REDIS_GO REDIS_JAVA; do need "$tool"; done
+    command -v php >/dev/null || skip "PHP is not installed"
     copy_scripts
     export CLASSPATH="$SCRIPTS:${REDIS_JAVA%/*}/*"
     "${REDIS_JAVA}c" -d "$SCRIPTS" "$tests/Sentinel.java"

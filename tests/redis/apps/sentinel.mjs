@@ -1,12 +1,17 @@
-// A client for sentinel_clients_test.py.
+// A client for sentinel_clients_test.py. Its argument is "ioredis" or "node-redis".
 import { setTimeout } from "node:timers/promises";
 import Redis from "ioredis";
+import { createSentinel } from "redis-5";
 
-const { SENTINELS, MASTER, PASSWORD, COUNTER } = process.env;
-const sentinels = SENTINELS.split(",").map((address) => address.split(":")).map(([host, port]) => ({ host, port }));
-const client = new Redis({ sentinels, name: MASTER, password: PASSWORD });
-const report = (error) => console.error(`ioredis: ${error.message}`);
+const { SENTINELS, MASTER: name, PASSWORD: password, COUNTER } = process.env;
+const library = process.argv[2];
+const sentinels = SENTINELS.split(",").map((each) => each.split(":")).map(([host, port]) => ({ host, port: +port }));
+const client = library === "ioredis"
+  ? new Redis({ sentinels, name, password })
+  : createSentinel({ name, sentinelRootNodes: sentinels, nodeClientOptions: { password } });
+const report = (error) => console.error(`${library}: ${error.message}`);
 client.on("error", report);
+if (library !== "ioredis") await client.connect();
 for (;;) {
   await client.incr(COUNTER).then((count) => console.log(`${count}`), report);
   await setTimeout(100);

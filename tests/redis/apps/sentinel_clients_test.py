@@ -1,4 +1,4 @@
-"""Runs five clients in their Sentinel mode, with their default settings, against two nodes with a witness.
+"""Runs eight clients in their Sentinel mode, with their default settings, against two nodes with a witness.
 
 Each program finds the master $MASTER through $SENTINELS, which get no password, and logs in there with $PASSWORD. It
 increments $COUNTER ten times a second, prints each result, and ignores errors. It never restarts.
@@ -6,6 +6,9 @@ increments $COUNTER ten times a second, prints each result, and ignores errors. 
 
 import contextlib
 import os
+import pathlib
+import re
+import subprocess
 import time
 
 from programs import HERE, ApplicationTest
@@ -15,6 +18,7 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
 
 SENTINEL_PORT = 26379
 PAUSE_MAX_S = 10
+CALM_S = 3  # Redisson asks a sentinel each second.
 
 
 class SentinelClientsTest(ApplicationTest):
@@ -25,14 +29,18 @@ class SentinelClientsTest(ApplicationTest):
         *self.nodes, self.witness, self.router = self.enterContext(three_hosts(
             "--access-file", access, "--redis-sentinel-port", SENTINEL_PORT, "--redis-sentinel-name", "listed"))
         java = [os.environ["REDIS_JAVA"], "-XX:TieredStopAtLevel=1", "Sentinel"]
+        node_js = [os.environ["REDIS_NODE"], os.environ["SCRIPTS"] + "/sentinel.mjs"]
         programs = {"redis-py": [os.environ["REDIS_PYTHON"], HERE / "sentinel.py"],
-                    "ioredis": [os.environ["REDIS_NODE"], os.environ["SCRIPTS"] + "/sentinel.mjs"],
-                    "go-redis": [os.environ["REDIS_GO"]], "Lettuce": [*java, "lettuce"], "Jedis": [*java, "jedis"]}
+                    "ioredis": [*node_js, "ioredis"], "node-redis": [*node_js, "node-redis"],
+                    "go-redis": [os.environ["REDIS_GO"]], "Predis": ["php", HERE / "sentinel.php"],
+                    "Lettuce": [*java, "lettuce"], "Jedis": [*java, "jedis"], "Redisson": [*java, "redisson"]}
+        page = pathlib.Path("docs/failover.md").read_text()
+        [set_up] = re.findall(r"(?ms)^```python\n(import threading.*?)^```", page)
         self.counters = []
         for name, words in programs.items():
             for nodes in self.nodes, self.nodes[::-1]:
                 counter = f"{name}-{nodes[0].id}{nodes[1].id}"
-                self.launch(*words, output=counter, COUNTER=counter, PASSWORD=self.password,
+                self.launch(*words, output=counter, COUNTER=counter, PASSWORD=self.password, SET_UP=set_up,
                             MASTER="listed" if name == "redis-py" else "any",
                             SENTINELS=",".join(f"{node.host}:{SENTINEL_PORT}" for node in nodes))
                 self.counters.append(counter)
@@ -78,12 +86,22 @@ class SentinelClientsTest(ApplicationTest):
     def cut_off(self, node, other):
         return self.router.cut(node, other, self.witness)
 
-    def test_all_clients_write_again_soon_after_each_fault(self):
-        # At the start and after a hand-over, some clients are at the replica. Otherwise most are at the primary.
-        for fault, role in [(self.cut_off, "replica"), (self.killed, "primary"), (self.handed_over, "primary"),
-                            (self.killed, "replica"), (self.cut_off, "primary"), (self.stopped, "primary")]:
+    def assert_clients_stay_at(self, primary):
+        """The clients run in this network namespace. A client that changes its master connects to the replica."""
+        [replica] = [node for node in self.nodes if node is not primary]
+        sockets = ["ss", "-Htnp", "state", "established", "dst", f"{replica.host}:{replica.redis_port}"]
+        wait_for("the clients to leave the replica", lambda: not subprocess.check_output(sockets))
+        end = time.monotonic() + CALM_S
+        while time.monotonic() < end:
+            self.assertEqual(subprocess.check_output(sockets, text=True), "")
+            time.sleep(0.05)
+
+    def test_all_clients_follow_each_failover_and_otherwise_stay(self):
+        for fault, role in [*[(self.killed, "primary"), (self.cut_off, "primary")] * 2, (self.cut_off, "replica"),
+                            (self.handed_over, "primary"), (self.killed, "replica"), (self.stopped, "primary")]:
             primary = wait_until_protected(*self.nodes)
             self.wait_for_writes(primary)
+            self.assert_clients_stay_at(primary)
             victim, survivor = sorted(self.nodes, key=lambda node: (node is primary) != (role == "primary"))
             began = time.monotonic()
             with fault(victim, survivor):

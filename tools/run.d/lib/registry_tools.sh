@@ -182,7 +182,7 @@ _redis_java() {
     return 77
   fi
   if [ ! -x "$dir/java" ]; then
-    say "installing Lettuce and Jedis from Maven Central into .cache/"
+    say "installing Lettuce, Jedis and Redisson from Maven Central into .cache/"
     mkdir -p "$dir"
     cp "$_redis_apps/pom.xml" "$dir"
     if ! (cd "$dir" && timeout "$_install_seconds" mvn -q -B dependency:copy-dependencies -DoutputDirectory=. >&2); then

@@ -21,6 +21,9 @@ StateJudge::StateJudge(const Replica* replica, uint64_t now_ms) : replica_(*repl
 // | lacks the writes of an awaited peer    | kBehind   | the same, or kServing if no peer is better |
 // | is full, damaged or a duplicate        | kImpaired | the same                                   |
 // | otherwise                              | kNormal   | kServing                                   |
+//
+// A full node serves so that its clients can read and delete. A new node has nothing for them, so it stays in
+// kDiskFull.
 NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>& answers) {
   now_ms_ = now_ms;
   NoteAnswers(answers);
@@ -42,7 +45,10 @@ NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>&
     service_level_ = is_behind    ? ServiceLevel::kBehind
                      : impairment ? ServiceLevel::kImpaired
                                   : ServiceLevel::kNormal;
-  return is_starting_ || HasBetterPeer() ? impairment.value_or(NodeState::kCatchingUp) : NodeState::kServing;
+  if (is_starting_ || HasBetterPeer()) return impairment.value_or(NodeState::kCatchingUp);
+  const bool is_full = impairment == NodeState::kDiskFull || impairment == NodeState::kDiskFullAndBehind;
+  const bool is_new = replica_.data_state().keys == 0 && replica_.data_state().tombstones == 0;
+  return is_full && is_new ? NodeState::kDiskFull : NodeState::kServing;
 }
 
 // A peer sends only greetings while it searches a large store, or waits for another sender. They count as

@@ -99,6 +99,7 @@ struct Call {
   std::string* continue_at;
   Block* block;  // Null within MULTI and scripts.
   Context& context;
+  bool is_in_script = false;
 
   Environment& environment() const { return *turn.environment; }
   bool IsRetry() const { return block != nullptr && block->is_retry; }

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 
 namespace lamppost::kv::redis {
@@ -21,6 +22,16 @@ CommandTable::CommandTable(std::vector<Command> first_commands) : commands_(std:
     by_name_[command.name] = &command;
   }
   LAMPPOST_CHECK(by_name_.size() == commands_.size(), "each command has a name of its own");
+}
+
+std::vector<std::string> CommandTable::Names() const {
+  std::vector<std::string> names;
+  for (const Command& command : all()) {
+    names.emplace_back(command.name);
+    for (const auto& [subcommand, arity] : command.Subcommands())
+      names.push_back(absl::StrCat(command.name, "|", subcommand));
+  }
+  return names;
 }
 
 const Command* CommandTable::Find(absl::string_view name) const {

@@ -3,6 +3,7 @@
 #define LAMPPOST_SERVICES_KV_REDIS_COMMANDS_COMMAND_TABLE_H_
 
 #include <deque>
+#include <string>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
@@ -20,6 +21,8 @@ class CommandTable {
   CommandTable& operator=(const CommandTable&) = delete;
 
   absl::Span<const Command> all() const { return commands_; }
+  // Returns the name of each command, and of each subcommand, such as "client|id".
+  std::vector<std::string> Names() const;
   // Returns null for an unsupported command. The name may have any case.
   const Command* Find(absl::string_view name) const;
 

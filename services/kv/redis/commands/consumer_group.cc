@@ -29,20 +29,20 @@ PendingEntry PendingEntryOf(GroupElement element) {
   return {element.id, std::move(element.consumer), element.unix_ms, element.count};
 }
 
-// Tells how many entries were ever added up to an id. It gives the same answers as Redis, which counts no
+// Tells how many entries were ever added up to an id. It gives the same answers as Redis 8, which counts no
 // entries, and so often cannot tell.
 class EntryNumbers {
  public:
   explicit EntryNumbers(const Collection& stream)
       : state_(stream.stream()), size_(stream.size()), first_id_(EndId(stream, Direction::kForward)) {}
 
-  // Whether XDEL has left a gap among the present entries, at this id or behind it.
-  bool HasGapFrom(StreamId id) const { return size_ > 0 && std::max(id, first_id_) <= state_.max_deleted_id; }
+  // Whether neither a trim nor XDEL has removed an entry at this id or behind it.
+  bool HasAllFrom(StreamId id) const { return id >= first_id_ && id > state_.max_deleted_id; }
 
   std::optional<uint64_t> UpTo(StreamId id) const {
     if (state_.entries_added == 0) return 0;
     if (id == state_.last_id || (id < state_.last_id && size_ == 0)) return state_.entries_added;
-    if (id > state_.last_id || id > first_id_ || HasGapFrom(0)) return std::nullopt;
+    if (id > state_.last_id || id > first_id_ || !HasAllFrom(first_id_)) return std::nullopt;
     return state_.entries_added - std::min(size_, state_.entries_added) + (id == first_id_ ? 1 : 0);
   }
 
@@ -124,18 +124,17 @@ StreamEntries ConsumerGroup::TakeNext(uint64_t count, uint64_t bytes_max) {
   if (entries.empty()) return entries;
   const EntryNumbers numbers(*stream_);
   std::optional<uint64_t> read = entries_read();
-  for (const StreamEntry& entry : entries)
-    read = read && !numbers.HasGapFrom(entry.id) ? *read + 1 : numbers.UpTo(entry.id);
+  StreamId previous = last_id();
+  for (const StreamEntry& entry : entries) {
+    read = read && numbers.HasAllFrom(previous) ? *read + 1 : numbers.UpTo(entry.id);
+    previous = entry.id;
+  }
   MoveTo(entries.back().id, read);
   return entries;
 }
 
-std::optional<uint64_t> ConsumerGroup::Lag() const {
-  const EntryNumbers numbers(*stream_);
-  const uint64_t added = stream_->stream().entries_added;
-  std::optional<uint64_t> read = entries_read();
-  if (!read || added == 0 || numbers.HasGapFrom(last_id())) read = numbers.UpTo(last_id());
-  return read ? std::make_optional(added - *read) : std::nullopt;
+uint64_t ConsumerGroup::Lag() const {
+  return last_id() == kIdMax ? 0 : stream_->Count(EntryRange(last_id() + 1, kIdMax));
 }
 
 GroupElement ConsumerGroup::OfConsumer(const std::string& consumer) const {

@@ -60,8 +60,9 @@ class ConsumerGroup {
   void MoveTo(StreamId last_id, std::optional<uint64_t> entries_read);
   // Returns the next entries, and moves behind them. The limits are those of ReadEntries.
   StreamEntries TakeNext(uint64_t count, uint64_t bytes_max);
-  // Returns the number of entries behind the position, unless a deletion hides it.
-  std::optional<uint64_t> Lag() const;
+  // Returns the number of present entries behind the position. Redis derives it from entries_read, and so
+  // cannot tell after some deletions.
+  uint64_t Lag() const;
 
   // Returns the time of each consumer's latest read or claim, by its name.
   std::map<std::string, uint64_t> Consumers() const;

@@ -93,7 +93,7 @@ void RunInScript(const Call& call, bool is_read_only, int* database, Request req
     absl::StrAppend(&lines, MonitorLine(*database, "lua", request), "\n");
   ScanState scan;
   RunMeasured(command, {request, call.transaction, *reply, *database, call.turn, scan, nullptr, nullptr,
-                        call.context});
+                        call.context, /*is_in_script=*/true});
 }
 
 template <bool kBySha, bool kIsReadOnly>

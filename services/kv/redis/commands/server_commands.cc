@@ -1,8 +1,10 @@
 // The commands that need neither keys nor their session.
 
+#include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/host.h"
 #include "services/kv/redis/commands/command.h"
@@ -76,6 +78,21 @@ void DescribeCommand(const Command& command, Reply* reply) {
   for (int part = 0; part < 4; ++part) reply->Set(0);
 }
 
+// A node has neither modules nor ACL categories, so these two filters select nothing.
+void ListCommandNames(const Call& call) {
+  const bool has_filter = call.request.size() == 5 && call.Is(2, "filterby");
+  const bool has_pattern = has_filter && call.Is(3, "pattern");
+  if (has_filter && (call.Is(3, "module") || call.Is(3, "aclcat"))) return call.reply.Array(0);
+  if (!has_pattern && call.request.size() > 2) return call.reply.Error(kSyntaxError);
+  const std::string pattern = has_pattern ? absl::AsciiStrToLower(call.request[4]) : "*";
+  if (!CheckPattern(call, pattern)) return;
+  NameFilter filter(call, pattern);
+  std::vector<std::string> names = call.environment().commands.Names();
+  std::erase_if(names, [&](const std::string& name) { return !filter.Matches(name); });
+  call.reply.Array(names.size());
+  for (const std::string& name : names) call.reply.Bulk(name);
+}
+
 // There is no COMMAND DOCS. redis-cli then uses its own help texts.
 void DescribeCommands(const Call& call) {
   const CommandTable& table = call.environment().commands;
@@ -85,9 +102,8 @@ void DescribeCommands(const Call& call) {
     for (const Command& command : table.all()) DescribeCommand(command, &call.reply);
   } else if (subcommand.Is("count", 2)) {
     call.reply.Integer(std::ssize(table.all()));
-  } else if (subcommand.Is("list", 2)) {
-    call.reply.Array(table.all().size());
-    for (const Command& command : table.all()) call.reply.Bulk(command.name);
+  } else if (subcommand.Is("list", -2)) {
+    ListCommandNames(call);
   } else if (call.Is(1, "info")) {
     call.reply.Array(call.request.size() - 2);
     for (size_t i = 2; i < call.request.size() && call.transaction.status().ok(); ++i) {
@@ -100,6 +116,26 @@ void DescribeCommands(const Call& call) {
   }
 }
 
+// Clients recognise a single server by this text.
+void RefuseClusterMode(const Call& call) {
+  call.reply.Error("ERR This instance has cluster support disabled");
+}
+
+void ListNothing(const Call& call) {
+  call.reply.Array(0);
+}
+
+// Answers as Redis does while its latency monitor and its latency tracking are off.
+void Latency(const Call& call) {
+  if (call.Is(1, "reset")) return call.reply.Integer(0);
+  call.Is(1, "histogram") ? call.reply.Map(0) : call.reply.Array(0);
+}
+
+// A node saves each write, so the latest save is always now.
+void LastSave(const Call& call) {
+  call.reply.Integer(static_cast<int64_t>(call.transaction.now_unix_ms() / 1000));
+}
+
 }  // namespace
 
 absl::Span<const Command> ServerCommands() {
@@ -110,6 +146,13 @@ absl::Span<const Command> ServerCommands() {
       {"role", 1, kLoading, {}, Role},
       {"time", 1, kLoading, {}, Time},
       {"command", -1, kLoading, {}, DescribeCommands, "count:2 info:-2 list:-2"},
+      {"cluster", -2, 0, {}, RefuseClusterMode},
+      {"readonly", 1, kLoading, {}, RefuseClusterMode},
+      {"readwrite", 1, kLoading, {}, RefuseClusterMode},
+      {"module", -2, kNoScript, {}, ListNothing, "list:2"},
+      {"function", -2, kNoScript, {}, ListNothing, "list:-2"},
+      {"latency", -2, kLoading | kNoScript, {}, Latency, "histogram:-2 history:3 latest:2 reset:-2"},
+      {"lastsave", 1, kLoading, {}, LastSave},
   };
   return kCommands;
 }

@@ -281,6 +281,7 @@ absl::Span<const Command> StringCommands() {
       {"append", 3, kWrites | kAdds, kOneKey, Append},
       {"strlen", 2, kReads, kOneKey, StrLen},
       {"getrange", 4, kReads, kOneKey, GetRange},
+      {"substr", 4, kReads, kOneKey, GetRange},
       {"setrange", 4, kWrites | kAdds, kOneKey, SetRange},
       {"incr", 2, kWrites | kAdds, kOneKey, [](const Call& call) { Add(call, 1); }},
       {"decr", 2, kWrites | kAdds, kOneKey, [](const Call& call) { Add(call, -1); }},

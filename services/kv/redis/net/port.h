@@ -91,7 +91,7 @@ class Channel : public std::enable_shared_from_this<Channel> {
   void Start();
   // Obeys Port::route.
   virtual void FollowRoute() = 0;
-  // Tells a subscriber of the Sentinel port to use this node.
+  // Tells a subscriber of the Sentinel port which node is the master now.
   virtual void AnnounceMaster() {}
   // Takes no further requests, and closes once the client has the outstanding replies.
   virtual void Drain() = 0;
@@ -158,7 +158,7 @@ class Port {
   // Returns the size of the buffer for the next read, after a read of `bytes` into a buffer of `size`.
   size_t NextReadSize(size_t size, size_t bytes) const;
   NextHop* next_hop() { return &next_hop_; }
-  const SentinelWatch& sentinel_watch() const { return sentinel_watch_; }
+  SentinelWatch* sentinel_watch() { return &sentinel_watch_; }
   // Calls `retry` after the next commit. Check the awaited condition again after this call.
   void AwaitCommit(std::function<void()> retry);
   // Whether the shutdown no longer waits for output that is held.

@@ -17,19 +17,35 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
-// Returns the address at which this client finds the Redis port.
-Address RedisAddressFor(Port* port, const Inbound& inbound) {
-  if (const std::optional<Address>& announced = port->hub()->options.sentinel->announced) return *announced;
+std::string ReachedHost(const Inbound& inbound) {
   error_code ignored;
   const std::string host = inbound.stream->socket().local_endpoint(ignored).address().to_string();
-  return {.host = std::string(absl::StripPrefix(host, "::ffff:")), .port = port->hub()->statistics.tcp_port};
+  return std::string(absl::StripPrefix(host, "::ffff:"));
+}
+
+// Nodes on one machine may know each other by a loopback address, which is of no use to a client from afar.
+SentinelSession::View ViewFor(Port* port, const std::string& reached_host) {
+  const auto for_client = [&](std::optional<Address> address) {
+    if (address && IsLoopback(address->host) && !IsLoopback(reached_host)) address->host = reached_host;
+    return address;
+  };
+  const Hub& hub = *port->hub();
+  const PairAddresses known =
+      hub.statistics.members > 1 ? port->sentinel_watch()->addresses() : PairAddresses();
+  const Address reached = {.host = reached_host, .port = hub.statistics.tcp_port};
+  return {
+      .master = port->sentinel_watch()->master(),
+      .own_redis = hub.options.sentinel->announced.value_or(for_client(known.own_redis).value_or(reached)),
+      .peer_redis = for_client(known.peer_redis),
+      .peer_sentinel = for_client(known.peer_sentinel)};
 }
 
 class SentinelConnection final : public Channel {
  public:
   SentinelConnection(Port* port, Inbound inbound)
       : Channel(port, std::move(inbound)),
-        session_(port->hub()->options.sentinel->name, RedisAddressFor(port, inbound_)),
+        reached_host_(ReachedHost(inbound_)),
+        session_(port->hub()->options.sentinel->name),
         timer_(port->context()) {}
 
   void FollowRoute() override {}
@@ -37,7 +53,7 @@ class SentinelConnection final : public Channel {
   void AnnounceMaster() override {
     if (is_closed_) return;
     if (output_.size() > kTightOutputBytesMax) return CloseForLimit("it does not read its Sentinel messages");
-    session_.Announce(&output_);
+    session_.Announce(ViewFor(port_, reached_host_), &output_);
     Pump();
   }
 
@@ -62,9 +78,8 @@ class SentinelConnection final : public Channel {
   }
 
   void Answer() {
-    const SentinelWatch& watch = port_->sentinel_watch();
-    const SentinelSession::View view = {watch.Serves(), port_->hub()->statistics.members - 1};
-    if (!view.serves && watch.HasJustServed()) {
+    const SentinelSession::View view = ViewFor(port_, reached_host_);
+    if (!view.HasMaster() && port_->sentinel_watch()->HasJustNamedMaster()) {
       timer_.expires_after(std::chrono::milliseconds(SentinelWatch::kPollMs));
       return timer_.async_wait([self = Share(this)](error_code error) {
         if (!error) self->Pump();
@@ -93,6 +108,7 @@ class SentinelConnection final : public Channel {
     });
   }
 
+  const std::string reached_host_;  // The IP address at which the client has reached this node.
   SentinelSession session_;
   asio::steady_timer timer_;
   std::vector<char> buffer_ = std::vector<char>(kReadBytesMin);

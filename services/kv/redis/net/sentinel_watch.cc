@@ -7,28 +7,29 @@
 namespace lamppost::kv::redis {
 
 bool SentinelWatch::Poll() {
-  if (!Serves()) return false;
-  served_ms_ = MonotonicMs();
   const Route route = driver_->route().route();
-  if (route.kind != Route::Kind::kExecute) return false;
-  const Primacy now = {route.version, !route.peer_id.empty(),
-                       driver_->route().status().value_or(FailoverStatus()).in_sync.size()};
-  const std::optional<Primacy> before = std::exchange(primacy_, now);
-  return !before || now.route_version != before->route_version || now.in_sync < before->in_sync ||
-         (before->reaches_peer && !now.reaches_peer);
+  const std::pair now(route.version, MasterFor(route));
+  if (!SentinelSession::IsNode(now.second)) return false;
+  named_ms_ = MonotonicMs();
+  return std::exchange(named_, now) != now;
 }
 
-// A node with a full disk is unhealthy, but its clients must still be able to read and delete.
-bool SentinelWatch::Serves() const {
+// A node with a full disk is unhealthy, but its clients must still be able to read and delete. A replica that
+// lacks the primary's address names itself, because it passes its clients on.
+SentinelWatch::Master SentinelWatch::MasterFor(const Route& route) const {
   const NodeState health = driver_->health();
-  return driver_->route().Serves(MonotonicMs()) && !next_hop_->IsFailing() &&
-         health != NodeState::kUnresponsive && health != NodeState::kNotAMember &&
-         health != NodeState::kRemoved;
+  if (route.kind == Route::Kind::kRefuse || health == NodeState::kNotAMember || health == NodeState::kRemoved)
+    return Master::kUnknown;
+  const bool has_primary = route.kind == Route::Kind::kExecute || route.kind == Route::Kind::kTunnel;
+  if (!has_primary || !driver_->route().Serves(MonotonicMs()) || health == NodeState::kUnresponsive)
+    return Master::kAwaited;
+  if (route.kind == Route::Kind::kTunnel && addresses_.peer_redis) return Master::kPeer;
+  return next_hop_->IsFailing() ? Master::kAwaited : Master::kSelf;
 }
 
-bool SentinelWatch::HasJustServed() const {
+bool SentinelWatch::HasJustNamedMaster() const {
   constexpr uint64_t kHandOverMs = 1000;
-  return served_ms_ && MonotonicMs() < *served_ms_ + kHandOverMs;
+  return named_ms_ && MonotonicMs() < *named_ms_ + kHandOverMs;
 }
 
 }  // namespace lamppost::kv::redis

@@ -1,28 +1,28 @@
-// Decides what the Sentinel port says about its node.
+// Decides which node the Sentinel port names as the master: the primary, if this node knows that it serves.
 //
-// Some clients ask only once, and then rely on the message +switch-master. Only the primary sends it, so two
-// nodes do not compete for a client. It does so whenever a client of its peer may have lost its service:
-//
-// | the node                            | its peer may                       |
-// | begins to serve as the primary      | be dead, cut off, or about to stop |
-// | no longer reaches its peer          | be dead or cut off                 |
-// | drops its peer from the in-sync set | hang, or be about to stop          |
+// Some clients ask only once, and then rely on the message +switch-master. So a node sends that message
+// whenever it begins to name a master, also the same one after a gap. The other node may have been the master
+// in between.
 //
 // Belongs to the server's thread. Include it only in source files.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_NET_SENTINEL_WATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_NET_SENTINEL_WATCH_H_
 
-#include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <utility>
 
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/net/next_hop.h"
+#include "services/kv/redis/session/pair_addresses.h"
+#include "services/kv/redis/session/sentinel_session.h"
 
 namespace lamppost::kv::redis {
 
 class SentinelWatch {
  public:
+  using Master = SentinelSession::Master;
+
   static constexpr uint64_t kPollMs = 50;
 
   // Both must outlive this object.
@@ -31,23 +31,22 @@ class SentinelWatch {
   // Call it every kPollMs. Returns whether the node should send +switch-master now.
   bool Poll();
 
-  // Whether the Redis port runs the commands of a new client, or passes them on.
-  bool Serves() const;
+  Master master() const { return MasterFor(driver_->route().route()); }
   // During a hand-over, neither node serves for a moment, and all clients ask just then. So a node that has
-  // just served lets questions wait, instead of naming no master.
-  bool HasJustServed() const;
+  // just named a master lets questions wait, instead of naming none.
+  bool HasJustNamedMaster() const;
+
+  const PairAddresses& addresses() const { return addresses_; }
+  void set_addresses(PairAddresses addresses) { addresses_ = std::move(addresses); }
 
  private:
-  struct Primacy {
-    uint64_t route_version;
-    bool reaches_peer;
-    size_t in_sync;
-  };
+  Master MasterFor(const Route& route) const;
 
   const Driver* const driver_;
   const NextHop* const next_hop_;
-  std::optional<uint64_t> served_ms_;  // The latest poll at which it has served.
-  std::optional<Primacy> primacy_;     // At the latest poll at which it has served as the primary.
+  PairAddresses addresses_;
+  std::optional<uint64_t> named_ms_;                  // The latest poll at which it has named a master.
+  std::optional<std::pair<uint64_t, Master>> named_;  // Route::version and the master at that poll.
 };
 
 }  // namespace lamppost::kv::redis

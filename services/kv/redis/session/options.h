@@ -27,7 +27,8 @@ using Poster = std::function<void(uint64_t delay_ms, std::function<void()>)>;
 struct SentinelOptions {
   int port = 0;
   std::string name;  // Of the master, for clients that do not tell which name they expect.
-  // The address of the Redis port. Unset: its number, at the IP address that a client has reached.
+  // The address of the Redis port. Unset: as in PairAddresses, or else at the IP address that a client has
+  // reached.
   std::optional<Address> announced;
 };
 

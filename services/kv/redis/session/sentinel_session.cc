@@ -13,10 +13,29 @@ namespace lamppost::kv::redis {
 namespace {
 
 constexpr absl::string_view kSwitchChannel = "+switch-master";
-constexpr absl::string_view kNoMaster = "LOADING this node may not serve now; ask the other one";
+constexpr absl::string_view kNoMaster = "LOADING this node knows no primary now; ask the other one";
 
 void ReplyWords(std::initializer_list<absl::string_view> words, Reply* reply) {
   for (const absl::string_view word : words) reply->Bulk(word);
+}
+
+void ListSentinels(const std::optional<Address>& other, Reply* reply) {
+  reply->Array(other ? 1 : 0);
+  if (!other) return;
+  reply->Map(5);
+  ReplyWords({"name", other->HostPort(), "ip", other->host, "port", absl::StrCat(other->port), "runid", "",
+              "flags", "sentinel"},
+             reply);
+}
+
+// After the error IDONTKNOW, Predis turns to the next sentinel, and forgets this one. After a null, it asks
+// this one again.
+void NameMaster(const SentinelSession::View& view, Reply* reply) {
+  if (view.master == SentinelSession::Master::kUnknown)
+    return reply->Error("IDONTKNOW this node may not serve now; ask the other one");
+  if (!view.HasMaster()) return reply->NullArray();
+  reply->Array(2);
+  ReplyWords({view.MasterAddress().host, absl::StrCat(view.MasterAddress().port)}, reply);
 }
 
 }  // namespace
@@ -44,7 +63,7 @@ void SentinelSession::Run(const Request& request, const View& view, Reply* reply
   if (IsOneOf(command, {"hello", "auth", "ping"})) {
     // Suppose that the first sentinel of Lettuce names no master. Lettuce then asks the same one again,
     // unless its greeting fails. A subscriber should stay, so its PING always succeeds.
-    return view.serves || !subscriptions_.empty() ? Greet(request, reply) : reply->Error(kNoMaster);
+    return view.HasMaster() || !subscriptions_.empty() ? Greet(request, reply) : reply->Error(kNoMaster);
   }
   if (command == "client" && request.size() > 2 &&
       IsOneOf(absl::AsciiStrToLower(request[1]), {"setname", "setinfo"}))
@@ -53,14 +72,14 @@ void SentinelSession::Run(const Request& request, const View& view, Reply* reply
   if (command == "role") {
     reply->Array(2);
     reply->Bulk("sentinel");
-    reply->Array(view.serves ? 1 : 0);
-    if (view.serves) reply->Bulk(name_);
+    reply->Array(view.HasMaster() ? 1 : 0);
+    if (view.HasMaster()) reply->Bulk(name_);
     return;
   }
   is_over_ = command == "quit";
   if (is_over_) return reply->Ok();
   reply->Error(absl::StrCat("ERR unknown command '", request[0].substr(0, kNameBytesMax),
-                            "': this is the Sentinel port; the Redis port is ", address_.HostPort()));
+                            "': this is the Sentinel port; the Redis port is ", view.own_redis.HostPort()));
 }
 
 void SentinelSession::Greet(const Request& request, Reply* reply) {
@@ -93,44 +112,42 @@ void SentinelSession::Hello(const Request& request, Reply* reply) {
 void SentinelSession::AnswerQuestion(const Request& request, const View& view, Reply* reply) {
   Subcommand question(request);
   if (question.Is("masters", 2)) {
-    reply->Array(view.serves ? 1 : 0);
-    if (view.serves) DescribeMaster(view, reply);
+    reply->Array(view.HasMaster() ? 1 : 0);
+    if (view.HasMaster()) DescribeMaster(view, reply);
     return;
   }
-  if (question.Is("replicas", 3) || question.Is("slaves", 3) || question.Is("sentinels", 3))
-    return reply->Array(0);
+  if (question.Is("replicas", 3) || question.Is("slaves", 3)) return reply->Array(0);
+  if (question.Is("sentinels", 3)) return ListSentinels(view.peer_sentinel, reply);
   if (question.Is("failover", 3))
     return reply->Error("ERR the Sentinel port changes nothing; use lamppost hand-over");
   const bool wants_address = question.Is("get-master-addr-by-name", 3);
   if (!wants_address && !question.Is("master", 3)) {
     return reply->Error(
         "ERR unknown subcommand or wrong number of arguments; the Sentinel port answers MASTERS, and with a "
-        "name "
-        "GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS and SENTINELS");
+        "name GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS and SENTINELS");
   }
   if (request[2].size() > kNameBytesMax)
     return reply->Error(absl::StrCat("ERR the name has more than the allowed ", kNameBytesMax, " bytes"));
   name_ = request[2];
-  if (!view.serves) return wants_address ? reply->NullArray() : reply->Error(kNoMaster);
-  if (!wants_address) return DescribeMaster(view, reply);
-  reply->Array(2);
-  ReplyWords({address_.host, absl::StrCat(address_.port)}, reply);
+  if (wants_address) return NameMaster(view, reply);
+  view.HasMaster() ? DescribeMaster(view, reply) : reply->Error(kNoMaster);
 }
 
 void SentinelSession::DescribeMaster(const View& view, Reply* reply) const {
+  const Address& master = view.MasterAddress();
   reply->Map(6);
-  ReplyWords({"name", name_, "ip", address_.host, "port", absl::StrCat(address_.port), "flags", "master",
-              "num-slaves", "0", "num-other-sentinels", absl::StrCat(view.peers)},
+  ReplyWords({"name", name_, "ip", master.host, "port", absl::StrCat(master.port), "flags", "master",
+              "num-slaves", "0", "num-other-sentinels", view.peer_sentinel ? "1" : "0"},
              reply);
 }
 
 std::string SentinelSession::Info(const View& view) const {
   std::string text = absl::StrCat(
       "# Server\r\nredis_version:", kRedisVersion,
-      "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:", view.serves ? 1 : 0, "\r\n");
-  if (view.serves) {
-    absl::StrAppend(&text, "master0:name=", name_, ",status=ok,address=", address_.HostPort(),
-                    ",slaves=0,sentinels=", view.peers + 1, "\r\n");
+      "\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:", view.HasMaster() ? 1 : 0, "\r\n");
+  if (view.HasMaster()) {
+    absl::StrAppend(&text, "master0:name=", name_, ",status=ok,address=", view.MasterAddress().HostPort(),
+                    ",slaves=0,sentinels=", view.peer_sentinel ? 2 : 1, "\r\n");
   }
   return text;
 }
@@ -171,16 +188,20 @@ void SentinelSession::Confirm(absl::string_view verb, const std::string* name, R
   reply->Integer(std::ssize(subscriptions_));
 }
 
-// The message has the old address and the new one. A node knows only its own, and clients need only the new.
-void SentinelSession::Announce(std::string* output) const {
-  const std::string address = absl::StrCat(" ", address_.host, " ", address_.port);
+// The message has the old address and the new one. The old one is always that of the other node.
+void SentinelSession::Announce(const View& view, std::string* output) const {
+  if (!view.HasMaster()) return;
+  const Address from =
+      view.master == Master::kPeer ? view.own_redis : view.peer_redis.value_or(view.own_redis);
+  const Address& to = view.MasterAddress();
+  const std::string text = absl::StrCat(name_, " ", from.host, " ", from.port, " ", to.host, " ", to.port);
   Reply reply(output, version_);
   for (const auto& [subscription, matches] : subscriptions_) {
     if (!matches) continue;
     const bool is_pattern = subscription.first == Kind::kPattern;
     reply.Push(is_pattern ? 4 : 3);
     is_pattern ? ReplyWords({"pmessage", subscription.second}, &reply) : reply.Bulk("message");
-    ReplyWords({kSwitchChannel, absl::StrCat(name_, address, address)}, &reply);
+    ReplyWords({kSwitchChannel, text}, &reply);
   }
 }
 

@@ -1,7 +1,8 @@
 // One client of the Sentinel port, from its requests to their replies (docs/failover.md). It knows no socket.
 //
-// A node that serves names itself as the master, also if it is the replica. So it needs no address of its
-// peer, and names a node that the client has just reached. It lists no replicas and no other sentinels.
+// Both nodes name the primary as the master, and list each other as a sentinel. Some clients replace their
+// own list by that answer, so it never leaves the other node out, or marks it as down. There are no replicas
+// to read from, because the replica passes its clients on.
 //
 // The port shares nothing with the sessions of the Redis port: no keys, channels or users. It has nothing to
 // protect, so it accepts any password, and checks none.
@@ -13,6 +14,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -30,19 +32,34 @@ class SentinelSession {
   static constexpr size_t kNameBytesMax = 128;  // Of a master, a channel or a pattern.
   static constexpr size_t kSubscriptionsMax = 16;
 
-  // The present state of the node.
+  enum class Master {
+    kSelf,
+    kPeer,
+    kAwaited,  // There is none, but this node will soon know one.
+    kUnknown,  // Only the other node may know one.
+  };
+  static bool IsNode(Master master) { return master == Master::kSelf || master == Master::kPeer; }
+
+  // The present state of the pair, with the addresses for this client.
   struct View {
-    bool serves = false;
-    size_t peers = 0;
+    Master master = Master::kAwaited;
+    Address own_redis;
+    std::optional<Address> peer_redis;
+    std::optional<Address> peer_sentinel;
+
+    bool HasMaster() const { return IsNode(master); }
+    const Address& MasterAddress() const {
+      return master == Master::kPeer && peer_redis ? *peer_redis : own_redis;
+    }
   };
 
-  // name: the master's name, until the client asks for another one. address: of the node's Redis port.
-  SentinelSession(std::string name, Address address) : name_(std::move(name)), address_(std::move(address)) {}
+  // name: the master's name, until the client asks for another one.
+  explicit SentinelSession(std::string name) : name_(std::move(name)) {}
 
   // Consumes *input up to the end of the next request, and appends the reply to *output. REQUIRES: !IsOver.
   void Answer(absl::string_view* input, const View& view, std::string* output);
-  // Appends the message +switch-master for each subscription that it matches.
-  void Announce(std::string* output) const;
+  // Appends the message +switch-master for each subscription that it matches, if there is a master.
+  void Announce(const View& view, std::string* output) const;
   // Whether the client has sent QUIT or an invalid request. Disconnect it after the output.
   bool IsOver() const { return is_over_; }
 
@@ -60,7 +77,6 @@ class SentinelSession {
   void Confirm(absl::string_view verb, const std::string* name, Reply* reply) const;
 
   std::string name_;
-  const Address address_;
   RequestParser parser_;
   Resp version_ = Resp::k2;
   std::map<std::pair<Kind, std::string>, bool> subscriptions_;  // Whether each one matches +switch-master.

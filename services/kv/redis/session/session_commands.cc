@@ -6,6 +6,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "services/kv/redis/protocol/glob.h"
 #include "services/kv/redis/session/info.h"
 
@@ -282,39 +283,79 @@ void GetSettings(Hub* hub, const Request& request, Reply* reply, size_t* work) {
   }
 }
 
-void SetSetting(Hub* hub, const Request& request, Reply* reply) {
-  const bool is_length = IsWord(request, 2, "slowlog-max-len");
-  const bool is_number = is_length || IsWord(request, 2, "slowlog-log-slower-than");
-  if (request.size() != 4 || (!is_number && !IsWord(request, 2, "notify-keyspace-events"))) {
+// Returns a value as CONFIG GET would show it.
+std::string NormalSetting(const std::string& name, const std::string& value) {
+  if (name == "notify-keyspace-events") {
+    Subscriptions wanted;
+    return wanted.Configure(value) ? wanted.configuration() : value;
+  }
+  const std::string text = absl::AsciiStrToLower(value);
+  if (name == "maxmemory-policy") return absl::StrReplaceAll(text, {{"-lfu", "-lru"}, {"-random", "-lru"}});
+  const size_t digits = std::min(text.find_first_not_of("0123456789"), text.size());
+  const std::optional<int64_t> number = ParseInteger(text.substr(0, digits));
+  if (!number || *number > INT32_MAX || !IsOneOf(name, {"maxmemory", "proto-max-bulk-len"})) return text;
+  for (const auto& [unit, bytes] : {std::pair("b", 1),
+                                    {"k", 1000},
+                                    {"kb", 1 << 10},
+                                    {"m", 1'000'000},
+                                    {"mb", 1 << 20},
+                                    {"g", 1'000'000'000},
+                                    {"gb", 1 << 30}}) {
+    if (text.substr(digits) == unit) return absl::StrCat(*number * bytes);
+  }
+  return text;
+}
+
+// name: in lower case.
+void ChangeSetting(Hub* hub, const std::string& name, const std::string& value, Reply* reply) {
+  if (name == "notify-keyspace-events") {
+    if (hub->environment.subscriptions.Configure(value)) return reply->Ok();
     return reply->Error(
-        "ERR CONFIG SET supports only notify-keyspace-events, slowlog-log-slower-than and slowlog-max-len, "
-        "one at a time; use options of lamppost-kv, such as --redis-maxmemory (docs/redis.md)");
+        "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
+        "character. Use 'Ag$lshzxeKEtdn'.");
   }
-  if (is_number) {
-    const std::optional<int64_t> number = ParseInteger(request[3]);
-    if (!number || (is_length && (*number < 0 || *number > SlowLog::kLengthMaxMax)))
-      return reply->Error(kNotAnInteger);
-    is_length ? hub->environment.slow_log.length_max = *number
-              : hub->environment.slow_log.threshold_us = *number;
-    return reply->Ok();
+  const bool is_length = name == "slowlog-max-len";
+  const std::optional<int64_t> number = ParseInteger(value);
+  if (!number || (is_length && (*number < 0 || *number > SlowLog::kLengthMaxMax)))
+    return reply->Error(kNotAnInteger);
+  is_length ? hub->environment.slow_log.length_max = *number
+            : hub->environment.slow_log.threshold_us = *number;
+  reply->Ok();
+}
+
+// Frameworks set what they need when they start. Without a change, that succeeds, and needs no admin.
+void SetSettings(const SessionCall& call) {
+  const Request& request = call.request;
+  if (request.size() % 2 != 0) return call.reply.Error(kSyntaxError);
+  if (request.size() > 2 + 2 * kSettingPatternsMax) return call.reply.Error(WrongArity("config|set"));
+  const auto settings = Settings(&call.hub);
+  std::vector<size_t> changes;  // The positions of their names.
+  for (size_t i = 2; i < request.size(); i += 2) {
+    const auto is_present = [&](const auto& setting) {
+      return IsWord(request, i, setting.first) &&
+             NormalSetting(std::string(setting.first), request[i + 1]) == setting.second;
+    };
+    if (std::ranges::none_of(settings, is_present)) changes.push_back(i);
   }
-  if (hub->environment.subscriptions.Configure(request[3])) return reply->Ok();
-  reply->Error(
-      "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
-      "character. Use 'Ag$lshzxeKEtdn'.");
+  if (changes.empty()) return call.reply.Ok();
+  if (!call.MayRun("config|set", Command::kAdministers)) return;
+  const std::string name = absl::AsciiStrToLower(request[changes[0]]);
+  if (changes.size() == 1 &&
+      IsOneOf(name, {"notify-keyspace-events", "slowlog-log-slower-than", "slowlog-max-len"}))
+    return ChangeSetting(&call.hub, name, request[changes[0] + 1], &call.reply);
+  call.reply.Error(
+      "ERR CONFIG SET can change only notify-keyspace-events, slowlog-log-slower-than and slowlog-max-len, "
+      "one at a time; use options of lamppost-kv, such as --redis-maxmemory (docs/redis.md)");
 }
 
 void Config(const SessionCall& call) {
   Subcommand subcommand(call.request);
   if (subcommand.Is("get", -3)) return GetSettings(&call.hub, call.request, &call.reply, &call.slice.work_ns);
-  if (!subcommand.Is("set", -4)) return subcommand.Reject(&call.reply);
-  // Frameworks switch notifications on when they start. Without a change, that needs no admin.
-  Subscriptions wanted;
-  const bool is_unchanged = call.request.size() == 4 && IsWord(call.request, 2, "notify-keyspace-events") &&
-                            wanted.Configure(call.request[3]) &&
-                            wanted.configuration() == call.hub.environment.subscriptions.configuration();
-  if (!is_unchanged && !call.MayRun("config|set", Command::kAdministers)) return;
-  SetSetting(&call.hub, call.request, &call.reply);
+  subcommand.Is("set", -4) ? SetSettings(call) : subcommand.Reject(&call.reply);
+}
+
+void WhoAmI(const SessionCall& call) {
+  call.reply.Bulk(call.client.login.user());
 }
 
 }  // namespace
@@ -360,6 +401,7 @@ absl::Span<const SessionCommand> SessionCommands() {
        ManageClients},
       {{"info", -1, kLoading, {}, InfoInTransaction}, Info},
       {{"config", -2, kLoading, {}, nullptr, "get:-3 set:-4"}, Config},
+      {{"acl", -2, kLoading, {}, nullptr, "whoami:2"}, WhoAmI},
   };
   return kCommands;
 }

@@ -269,6 +269,7 @@ PeerLink::PeerLink(PeerIndex peer, std::string address_text, const Address& addr
                    StreamCount* streams)
     : peer_(peer),
       address_text_(std::move(address_text)),
+      host_(address.host),
       authority_(address.HostPort()),
       credentials_(std::move(credentials)),
       node_context_(node_context),
@@ -386,6 +387,7 @@ void PeerLink::Share(const std::shared_ptr<const v1::ShareSettingsRequest>& sett
   shared_ = settings;
   v1::ShareSettingsRequest request = *settings;
   node_context_->ShowClock(request.mutable_clock());
+  request.set_receiver_host(host_);
   sharing_ =
       std::make_shared<PeerCall>(channel_, kShareSettingsMethod, MessageBytes(request), now_ms, streams_);
   sharing_->Begin(sharing_);

@@ -88,6 +88,7 @@ class PeerLink {
 
   const PeerIndex peer_;
   const std::string address_text_;
+  const std::string host_;
   const std::string authority_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   NodeContext* const node_context_;

@@ -55,13 +55,11 @@ std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one
   return clauses;
 }
 
-SharedSettings::SharedSettings(const std::map<std::string, std::string>& options, const security::Gate* users,
-                               NodeContext* node_context)
-    : users_(users), node_context_(node_context) {
-  auto own = std::make_shared<v1::ShareSettingsRequest>();
-  node_context->ShowClock(own->mutable_clock());
-  own->mutable_options()->insert(options.begin(), options.end());
-  own_ = std::move(own);
+SharedSettings::SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users,
+                               NodeContext* node_context, OnReceive on_receive)
+    : users_(users), node_context_(node_context), on_receive_(std::move(on_receive)) {
+  node_context->ShowClock(own.mutable_clock());
+  own_ = std::make_shared<v1::ShareSettingsRequest>(std::move(own));
 }
 
 const std::shared_ptr<const v1::ShareSettingsRequest>& SharedSettings::Own() {
@@ -98,7 +96,7 @@ absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context,
   *out = MessageBytes(response);
   return node_context_->driver()->PostCall([this, request = std::move(request)](RawNode* node) {
     const std::string& sender = request.clock().node_id();
-    if (node->replica().members().IsKnown(sender)) of_peers_[sender] = request;
+    if (node->replica().members().IsKnown(sender)) on_receive_(of_peers_[sender] = request);
   });
 }
 

@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -29,10 +30,12 @@ std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one
 // Driver thread only, except for Receive.
 class SharedSettings {
  public:
-  // options: as in ShareSettingsRequest. users: the gate that has the users; null if there are none. Both
-  // pointers must outlive this object.
-  SharedSettings(const std::map<std::string, std::string>& options, const security::Gate* users,
-                 NodeContext* node_context);
+  using OnReceive = std::function<void(const v1::ShareSettingsRequest&)>;
+
+  // own: without a clock and users. users: the gate that has them; null if there are none. Both pointers must
+  // outlive this object. on_receive gets the settings of members, on the driver's thread.
+  SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users, NodeContext* node_context,
+                 OnReceive on_receive);
 
   // Returns the same object for as long as the settings stay the same.
   const std::shared_ptr<const v1::ShareSettingsRequest>& Own();
@@ -46,6 +49,7 @@ class SharedSettings {
  private:
   const security::Gate* const users_;
   NodeContext* const node_context_;
+  const OnReceive on_receive_;
   std::shared_ptr<const v1::ShareSettingsRequest> own_;
   uint64_t policy_number_ = 0;                                // Of the users in own_.
   std::map<std::string, v1::ShareSettingsRequest> of_peers_;  // By node id.

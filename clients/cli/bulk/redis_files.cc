@@ -1,0 +1,279 @@
+#include "clients/cli/bulk/redis_files.h"
+
+#include <fcntl.h>
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <cstring>
+#include <fstream>
+#include <iterator>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/time/clock.h"
+#include "clients/cli/bulk/redis_socket.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::cli {
+namespace {
+
+using RedisPaths = std::vector<std::filesystem::path>;
+
+absl::Status UnreadableRedisFile(const std::filesystem::path& path, absl::string_view why) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileUnreadable,
+                   absl::StrCat("cannot import ", path.string(), ": ", why));
+}
+
+absl::Status NoRoomForCopy(absl::string_view why) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+                   absl::StrCat("cannot make a temporary copy: ", why, "; set TMPDIR to a folder with room"));
+}
+
+bool IsManifest(const std::filesystem::path& path) {
+  return path.extension() == ".manifest";
+}
+
+// The parts of the AOF with the manifest NAME.manifest have names such as NAME.1.incr.aof.
+bool IsPartOf(const std::filesystem::path& manifest, const std::filesystem::path& file) {
+  return absl::StartsWith(file.filename().string(), manifest.stem().string() + ".");
+}
+
+// Leaves out the files that Redis is still writing.
+absl::StatusOr<RedisPaths> ListRedisFolder(const std::filesystem::path& folder) {
+  RedisPaths paths;
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+    const std::string name = it->path().filename();
+    if (!absl::StartsWith(name, "temp-") && name != "lost+found") paths.push_back(it->path());
+  }
+  if (error) return UnreadableRedisFile(folder, error.message());
+  std::ranges::sort(paths);
+  return paths;
+}
+
+// A subfolder that cannot be read is an error, because it may have an AOF that is newer than the RDB file.
+absl::StatusOr<std::filesystem::path> FindInRedisFolder(const std::filesystem::path& folder) {
+  absl::StatusOr<RedisPaths> paths = ListRedisFolder(folder);
+  if (!paths.ok()) return paths.status();
+  for (const std::filesystem::path& path : RedisPaths(*paths)) {
+    if (std::error_code ignored; !std::filesystem::is_directory(path, ignored)) continue;
+    const absl::StatusOr<RedisPaths> inner = ListRedisFolder(path);
+    if (!inner.ok()) return inner.status();
+    std::ranges::copy_if(*inner, std::back_inserter(*paths), IsManifest);
+  }
+  for (const char* const extension : {".manifest", ".aof", ".rdb"}) {
+    RedisPaths found = *paths;
+    std::erase_if(found, [&](const std::filesystem::path& path) { return path.extension() != extension; });
+    if (found.size() == 1) return found[0];
+    if (found.empty()) continue;
+    return UnreadableRedisFile(folder, absl::StrCat("it has both ", found[0].string(), " and ",
+                                                    found[1].string(), "; name one file"));
+  }
+  return UnreadableRedisFile(folder, "it has no dump.rdb, appendonly.aof or appendonlydir");
+}
+
+std::vector<std::string> InstalledRedisServers() {
+  std::vector<std::string> programs;
+  for (const absl::string_view folder :
+       absl::StrSplit(absl::NullSafeStringView(std::getenv("PATH")), ':', absl::SkipEmpty())) {
+    for (const char* const name : {"/redis-server", "/valkey-server"}) {
+      std::error_code ignored;
+      const std::string program = std::filesystem::absolute(absl::StrCat(folder, name), ignored);
+      if (access(program.c_str(), X_OK) == 0) programs.push_back(program);
+    }
+  }
+  return programs;
+}
+
+// Returns the warnings in a server's log since it began to load, without their prefixes. Without any, returns
+// the last line.
+std::string LoadErrorIn(const std::string& log) {
+  std::string warnings;
+  absl::string_view last = "it has ended; perhaps the memory is too small";
+  const size_t began = std::min(log.find("Server initialized"), log.size());
+  for (const absl::string_view line : absl::StrSplit(log, '\n', absl::SkipWhitespace())) {
+    const size_t mark = line.find(" # ");
+    if (!absl::StrContains(line, " * ") && mark == absl::string_view::npos) last = line;
+    if (mark == absl::string_view::npos || line.data() < log.data() + began || warnings.size() > 200 ||
+        absl::StrContains(line, "WARNING"))
+      continue;
+    absl::StrAppend(&warnings, warnings.empty() ? "" : " / ", line.substr(mark + 3, 160));
+  }
+  return warnings.empty() ? std::string(last.substr(0, 160)) : warnings;
+}
+
+bool TellsOfDamage(const std::string& log) {
+  const std::string text = absl::AsciiStrToLower(log);
+  return std::ranges::any_of(
+      std::initializer_list<const char*>{"unexpected e", "short read", "checksum", "corrupt"},
+      [&](const char* words) { return absl::StrContains(text, words); });
+}
+
+}  // namespace
+
+absl::StatusOr<std::filesystem::path> FindRedisFile(const std::filesystem::path& path) {
+  std::error_code error;
+  if (std::filesystem::is_directory(path, error)) return FindInRedisFolder(path);
+  const std::filesystem::path folder = path.has_parent_path() ? path.parent_path() : ".";
+  for (const std::filesystem::path& other : ListRedisFolder(folder).value_or(RedisPaths())) {
+    if (IsManifest(other) && IsPartOf(other, path)) return other;
+  }
+  return path;
+}
+
+absl::StatusOr<std::unique_ptr<RedisFileServer>> RedisFileServer::Start(const std::filesystem::path& file,
+                                                                        absl::Time deadline) {
+  std::ifstream stream(file);
+  if (!stream) return UnreadableRedisFile(file, std::strerror(errno));
+  const int first_byte = stream.peek();
+  if (first_byte == EOF) return UnreadableRedisFile(file, "it is empty");
+  if (first_byte == '{') return UnreadableRedisFile(file, "it is JSON; for the output of dump, use load");
+  std::unique_ptr<RedisFileServer> server(new RedisFileServer());
+  if (absl::Status status = server->CreateFolder(); !status.ok()) return status;
+  std::string problem = "no server is installed that could read it";
+  for (const std::string& program : InstalledRedisServers()) {
+    const std::string version = server->VersionOf(program);
+    if (version.empty()) continue;
+    problem = absl::StrCat(program, " ", version, " cannot read it");
+    // Before version 7, Redis would overlook the manifest, and start empty.
+    if (IsManifest(file) && std::atoi(version.c_str()) < 7) continue;
+    const absl::StatusOr<bool> has_loaded = server->Load(program, file, deadline);
+    if (!has_loaded.ok()) return has_loaded.status();
+    if (*has_loaded) return server;
+    const std::string error = LoadErrorIn(server->Output());
+    if (TellsOfDamage(error)) {
+      return UnreadableRedisFile(
+          file, absl::StrCat("it is truncated or damaged (", error,
+                             "); use another copy, or mend a copy of an AOF with redis-check-aof --fix"));
+    }
+    absl::StrAppend(&problem, " (", error, ")");
+  }
+  return UnreadableRedisFile(
+      file, absl::StrCat(problem,
+                         "; install redis-server, or valkey-server for a file of Valkey, in the version that "
+                         "has written the file or a newer one"));
+}
+
+RedisFileServer::~RedisFileServer() {
+  if (server_ != 0) kill(server_, SIGKILL);
+  if (server_ != 0) waitpid(server_, nullptr, 0);
+  if (guard_input_ >= 0) close(guard_input_);
+  if (guard_ != 0) waitpid(guard_, nullptr, 0);
+  if (folder_fd_ >= 0) close(folder_fd_);
+}
+
+// The path of a socket has at most 107 bytes, which TMPDIR alone may exceed.
+std::string RedisFileServer::socket_path() const {
+  return absl::StrCat("/proc/self/fd/", folder_fd_, "/socket");
+}
+
+// The guard is a shell that outlives this process. It has a process group of its own, which Ctrl-C does not
+// reach, and which the servers join.
+absl::Status RedisFileServer::CreateFolder() {
+  std::error_code error;
+  std::string name = std::filesystem::absolute(
+      std::filesystem::temp_directory_path(error) / "lamppost-import-XXXXXX", error);
+  int ends[2];
+  if (mkdtemp(name.data()) == nullptr || pipe2(ends, O_CLOEXEC) != 0)
+    return NoRoomForCopy(std::strerror(errno));
+  folder_ = name;
+  folder_fd_ = open(name.c_str(), O_PATH | O_CLOEXEC);
+  guard_input_ = ends[1];
+  guard_ = Spawn({"/bin/sh", "-c", R"(read line; command -p rm -rf -- "$0"; kill -KILL 0)", name}, ends[0]);
+  close(ends[0]);
+  if (guard_ != 0) return absl::OkStatus();
+  std::filesystem::remove_all(folder_, error);
+  return NoRoomForCopy("/bin/sh does not start");
+}
+
+pid_t RedisFileServer::Spawn(std::vector<std::string> words, int input_fd) const {
+  std::vector<char*> pointers;
+  for (std::string& word : words) pointers.push_back(word.data());
+  pointers.push_back(nullptr);
+  posix_spawn_file_actions_t actions;
+  posix_spawn_file_actions_init(&actions);
+  posix_spawn_file_actions_addchdir_np(&actions, folder_.c_str());
+  input_fd < 0 ? posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+               : posix_spawn_file_actions_adddup2(&actions, input_fd, STDIN_FILENO);
+  posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "output", O_WRONLY | O_CREAT | O_TRUNC, 0600);
+  posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO);
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
+  posix_spawnattr_setpgroup(&attributes, guard_);
+  pid_t child = 0;
+  const int error = posix_spawn(&child, pointers[0], &actions, &attributes, pointers.data(), environ);
+  posix_spawnattr_destroy(&attributes);
+  posix_spawn_file_actions_destroy(&actions);
+  return error == 0 ? child : 0;
+}
+
+std::string RedisFileServer::Output() const {
+  std::ifstream file(folder_ / "output");
+  return {std::istreambuf_iterator<char>(file), {}};
+}
+
+// The container image has scripts with the names of the servers, which only print advice.
+std::string RedisFileServer::VersionOf(const std::string& program) const {
+  const pid_t child = Spawn({program, "--version"});
+  int result = -1;
+  if (child != 0) waitpid(child, &result, 0);
+  const std::vector<std::string> parts = absl::StrSplit(Output(), " v=");
+  return result != 0 || parts.size() < 2 ? "" : parts[1].substr(0, parts[1].find(' '));
+}
+
+// An AOF may begin with an RDB file, so the server reads each single file as an AOF. Read as an RDB file, an
+// AOF would silently lose its commands.
+absl::Status RedisFileServer::CopyIn(const std::filesystem::path& file) const {
+  const std::filesystem::path parts = folder_ / "appendonlydir";
+  std::error_code error;
+  std::filesystem::remove_all(parts, error);
+  RedisPaths sources = {file};
+  if (IsManifest(file)) {
+    absl::StatusOr<RedisPaths> all = ListRedisFolder(file.has_parent_path() ? file.parent_path() : ".");
+    if (!all.ok()) return all.status();
+    sources = *std::move(all);
+    std::erase_if(sources, [&](const std::filesystem::path& path) { return !IsPartOf(file, path); });
+    std::filesystem::create_directory(parts, error);
+  }
+  for (const std::filesystem::path& source : sources) {
+    if (!std::ifstream(source)) return UnreadableRedisFile(source, std::strerror(errno));
+    const std::filesystem::path copy =
+        IsManifest(file) ? parts / source.filename() : folder_ / "appendonly.aof";
+    std::filesystem::copy_file(source, copy, std::filesystem::copy_options::overwrite_existing, error);
+    if (!error) std::filesystem::permissions(copy, std::filesystem::perms::owner_all, error);
+    if (error) return NoRoomForCopy(error.message());
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<bool> RedisFileServer::Load(const std::string& program, const std::filesystem::path& file,
+                                           absl::Time deadline) {
+  if (absl::Status status = CopyIn(file); !status.ok()) return status;
+  server_ =
+      Spawn({program, "--port", "0", "--unixsocket", "socket", "--databases", "1024", "--save", "",
+             "--appendonly", "yes", "--appendfilename", IsManifest(file) ? file.stem() : "appendonly.aof",
+             "--aof-load-truncated", "no", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0"});
+  for (; server_ != 0 && waitpid(server_, nullptr, WNOHANG) == 0; absl::SleepFor(absl::Milliseconds(20))) {
+    if (absl::Now() >= deadline)
+      return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout has passed");
+    absl::StatusOr<RedisSocket> socket = RedisSocket::OpenPath(socket_path(), absl::Seconds(1));
+    if (!socket.ok()) continue;
+    const absl::StatusOr<std::vector<RedisReply>> replies = socket->Exchange({{"DBSIZE"}}, absl::Seconds(1));
+    if (replies.ok() && !replies->front().is_error) return true;
+  }
+  server_ = 0;
+  return false;
+}
+
+}  // namespace lamppost::cli
