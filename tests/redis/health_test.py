@@ -202,11 +202,11 @@ class FullDiskTest(HealthTest):
         node.ballast.write_bytes(bytes(DISK_BYTES - RESERVE_BYTES))
         node.start()
         wait_for("the advice", lambda: "enlarge the volume, delete keys, or lower --disk-reserve-bytes" in node.log())
-        wait_for("the port", lambda: node.post(KV + "Status"))
-        self.await_state(node, "disk_full")
+        wait_for("the state", lambda: node.post(KV + "Status").get("state") == "NODE_STATE_DISK_FULL")
+        self.assertFalse(Node.is_ready(node))
         self.assert_error(wait_for("the Redis port", lambda: node.call("PING")), "MISCONF")
         node.ballast.unlink()
-        self.await_state(node, "serving")
+        wait_for("its health", lambda: Node.is_ready(node))
         self.assertEqual(node.call("SET", "a", 1), "OK")
 
     def write(self, node, prefix, mebibytes, *options):
