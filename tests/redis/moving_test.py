@@ -12,7 +12,7 @@ import time
 import unittest.mock
 
 from tests.redis.contents import contents, differing_keys, fill
-from tests.redis.resp import Error
+from tests.redis.resp import Error, encode
 from tests.redis.servers import Redis, RedisNode, ServerTest, cut_apart, environment_with_clock, heal
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_for
 
@@ -281,25 +281,36 @@ class FilesTest(MovingTest):
             self.node.call("FLUSHALL")
             self.run_import(path)
             self.assertEqual(self.node.call("MGET", "a", "b"), [b"new", b"1"], path)
+        next(self.data.glob("*/*.manifest")).unlink()
+        for path in self.data, base.parent, base, rest:
+            self.assertIn("manifest is missing", self.run_import(path, exit_code=REFUSED))
 
     def test_a_truncated_file_imports_nothing(self):
         self.source.pipeline(*[("SET", i, i) for i in range(1000)], "SAVE")
         whole = (self.data / "dump.rdb").read_bytes()
         for size in 0, 3, 9, len(whole) // 2, len(whole) - 9, len(whole) - 1:
             (self.data / "dump.rdb").write_bytes(whole[:size])
-            self.assertRegex(self.run_import(self.data, exit_code=REFUSED), "empty|truncated|cannot read it")
+            self.assertRegex(self.run_import(self.data, exit_code=REFUSED), "empty|neither an RDB file|truncated")
         self.start_aof()
         self.source.call("SET", "last", 1)
         [rest] = self.data.glob("*/*.incr.aof")
-        os.truncate(rest, rest.stat().st_size - 2)
-        self.assertIn("truncated", self.run_import(self.data, exit_code=REFUSED))
+        [base], [manifest] = self.data.glob("*/*.base.rdb"), self.data.glob("*/*.manifest")
+        for part, size, error in [(rest, -2, "truncated"), (base, 0, "empty"), (base, -2, "truncated"),
+                                  (manifest, manifest.read_bytes().index(b"\n") + 1, "does not list")]:
+            whole = part.read_bytes()
+            part.write_bytes(whole[:size])
+            self.assertIn(error, self.run_import(self.data, exit_code=REFUSED))
+            part.write_bytes(whole)
+        rest.write_bytes(rest.read_bytes() + encode("SET", "a", 1, "OPTION-OF-THE-FUTURE"))
+        self.assertIn("rejects some of its commands", self.run_import(self.data, exit_code=REFUSED))
         self.assertEqual(self.node.call("DBSIZE"), 0)
 
     def test_says_what_to_install(self):
         self.source.pipeline("SET a 1", "SAVE")
         dump, stub = self.data / "dump.rdb", "echo this image has no server; exit 2"
         stubs = self.installed(redis_server=stub, valkey_server=stub)
-        self.assertRegex(self.run_import(dump, stubs, exit_code=REFUSED), "no server .*install redis-server")
+        self.assertRegex(self.run_import(dump, stubs, exit_code=REFUSED), "no server .*install .*valkey-server")
+        self.assertIn("No such file", self.run_import(self.data / "dump.rbd", exit_code=REFUSED))
         self.run_import(dump, stubs + ":" + self.installed(valkey_server=self.redis.program))
         self.assertIn("use lamppost import", subprocess.run([PROGRAMS.cli, "--node", self.node.address, "load", dump],
                                                             capture_output=True, text=True).stderr)
@@ -329,7 +340,7 @@ class ValkeyFilesTest(FilesTest):
     def test_a_server_that_cannot_read_the_file_gives_way(self):
         self.source.pipeline("SET a 1", "SAVE")
         redis = self.installed(redis_server=shutil.which("redis-server"))
-        self.assertIn("valkey-server for a file of Valkey", self.run_import(self.data, redis, exit_code=REFUSED))
+        self.assertIn("install valkey-server 9", self.run_import(self.data, redis, exit_code=REFUSED))
         self.run_import(self.data, redis + ":" + self.installed(valkey_server=self.redis.program))
         self.assertEqual(self.node.call("GET", "a"), b"1")
 

@@ -176,8 +176,11 @@ class FailoverTest(ServerTest):
             self.assertEqual(client.call(*ASK), address_of(b))
             self.assertEqual(client.call("SENTINEL", "MASTERS")[0][3:6:2], address_of(b))
         wait_until_protected(a, b)
+        asker = self.sentinel(a)
+        asker.call("PSUBSCRIBE", "+sl*")
         b.kill()
         self.await_switch(subscribers[0], b, a)
+        self.assertRegex(asker.read()[3].decode(), f"^slave {b.host}:{b.redis_port} .* @ mymaster {a.host} ")
 
     def test_a_node_lists_the_other_one_while_it_is_down_and_after_its_own_restart(self):
         a, b = self.a, self.b

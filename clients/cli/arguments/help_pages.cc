@@ -51,7 +51,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"du", "du\ndu user/ --limit 5"},
     {"load", "load all.jsonl"},
     {"dump", "dump all.jsonl\ndump users.jsonl --prefix user/"},
-    {"import", "import redis://127.0.0.1:6379 --dry-run\nimport redis://127.0.0.1:6379"},
+    {"import", "import redis://127.0.0.1:6379 --dry-run\nimport redis://127.0.0.1:6379\nimport dump.rdb"},
     {"export", "export redis://127.0.0.1:6380"},
     {"watch", "watch user/"},
     {"health", "health\nhealth --wait 2m"},

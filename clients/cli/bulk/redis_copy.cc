@@ -73,10 +73,12 @@ int WithRedisFile(Context* context, const RedisCopy& copy) {
 
 }  // namespace
 
+// A text such as "PASSWORD@HOST:6379" is a mistaken URL, which no message may repeat.
 bool ImportsFile(const Arguments& arguments) {
-  std::error_code error;
-  return arguments.verb == Verb::kImport && !absl::StrContains(arguments.redis.url, "://") &&
-         (std::filesystem::exists(arguments.redis.url, error) || error);
+  const std::string& source = arguments.redis.url;
+  std::error_code ignored;
+  return arguments.verb == Verb::kImport &&
+         (source.find_first_of(":@") == std::string::npos || std::filesystem::exists(source, ignored));
 }
 
 int WithRedis(Context* context, const RedisCopy& copy) {

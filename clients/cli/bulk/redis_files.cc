@@ -48,6 +48,10 @@ bool IsPartOf(const std::filesystem::path& manifest, const std::filesystem::path
   return absl::StartsWith(file.filename().string(), manifest.stem().string() + ".");
 }
 
+bool IsAofPart(const std::filesystem::path& path) {
+  return path.stem().extension() == ".base" || path.stem().extension() == ".incr";
+}
+
 // Leaves out the files that Redis is still writing.
 absl::StatusOr<RedisPaths> ListRedisFolder(const std::filesystem::path& folder) {
   RedisPaths paths;
@@ -61,6 +65,19 @@ absl::StatusOr<RedisPaths> ListRedisFolder(const std::filesystem::path& folder) 
   return paths;
 }
 
+// Returns the manifest for a part of an AOF, and otherwise the file itself.
+absl::StatusOr<std::filesystem::path> WholeRedisFileOf(const std::filesystem::path& file) {
+  if (!IsAofPart(file)) return file;
+  const absl::StatusOr<RedisPaths> others =
+      ListRedisFolder(file.has_parent_path() ? file.parent_path() : ".");
+  if (!others.ok()) return others.status();
+  for (const std::filesystem::path& other : *others) {
+    if (IsManifest(other) && IsPartOf(other, file)) return other;
+  }
+  return UnreadableRedisFile(
+      file, "it is only a part of an AOF, whose manifest is missing; copy the whole appendonlydir");
+}
+
 // A subfolder that cannot be read is an error, because it may have an AOF that is newer than the RDB file.
 absl::StatusOr<std::filesystem::path> FindInRedisFolder(const std::filesystem::path& folder) {
   absl::StatusOr<RedisPaths> paths = ListRedisFolder(folder);
@@ -69,8 +86,12 @@ absl::StatusOr<std::filesystem::path> FindInRedisFolder(const std::filesystem::p
     if (std::error_code ignored; !std::filesystem::is_directory(path, ignored)) continue;
     const absl::StatusOr<RedisPaths> inner = ListRedisFolder(path);
     if (!inner.ok()) return inner.status();
-    std::ranges::copy_if(*inner, std::back_inserter(*paths), IsManifest);
+    std::ranges::copy_if(*inner, std::back_inserter(*paths),
+                         [](const auto& each) { return IsManifest(each) || IsAofPart(each); });
   }
+  if (const auto part = std::ranges::find_if(*paths, IsAofPart);
+      part != paths->end() && std::ranges::none_of(*paths, IsManifest))
+    return WholeRedisFileOf(*part);
   for (const char* const extension : {".manifest", ".aof", ".rdb"}) {
     RedisPaths found = *paths;
     std::erase_if(found, [&](const std::filesystem::path& path) { return path.extension() != extension; });
@@ -95,27 +116,74 @@ std::vector<std::string> InstalledRedisServers() {
   return programs;
 }
 
-// Returns the warnings in a server's log since it began to load, without their prefixes. Without any, returns
-// the last line.
-std::string LoadErrorIn(const std::string& log) {
-  std::string warnings;
-  absl::string_view last = "it has ended; perhaps the memory is too small";
-  const size_t began = std::min(log.find("Server initialized"), log.size());
-  for (const absl::string_view line : absl::StrSplit(log, '\n', absl::SkipWhitespace())) {
-    const size_t mark = line.find(" # ");
-    if (!absl::StrContains(line, " * ") && mark == absl::string_view::npos) last = line;
-    if (mark == absl::string_view::npos || line.data() < log.data() + began || warnings.size() > 200 ||
-        absl::StrContains(line, "WARNING"))
-      continue;
-    absl::StrAppend(&warnings, warnings.empty() ? "" : " / ", line.substr(mark + 3, 160));
-  }
-  return warnings.empty() ? std::string(last.substr(0, 160)) : warnings;
+std::string ContentOfFile(const std::filesystem::path& path) {
+  std::ifstream file(path);
+  return {std::istreambuf_iterator<char>(file), {}};
 }
 
-bool TellsOfDamage(const std::string& log) {
-  const std::string text = absl::AsciiStrToLower(log);
+// Returns the files that a server has to read. It would overlook a truncated manifest, and an empty base.
+absl::StatusOr<RedisPaths> PartsOf(const std::filesystem::path& file) {
+  if (!IsManifest(file)) return RedisPaths{file};
+  absl::StatusOr<RedisPaths> parts = ListRedisFolder(file.has_parent_path() ? file.parent_path() : ".");
+  if (!parts.ok()) return parts;
+  std::erase_if(*parts, [&](const std::filesystem::path& path) { return !IsPartOf(file, path); });
+  const std::string manifest = ContentOfFile(file);
+  for (const std::filesystem::path& part : *parts) {
+    std::error_code ignored;
+    const bool is_empty = std::filesystem::is_empty(part, ignored);
+    if (is_empty && part.extension() != ".aof") return UnreadableRedisFile(part, "it is empty");
+    if (is_empty || !IsAofPart(part) || manifest.empty() ||
+        absl::StrContains(manifest, part.filename().string()))
+      continue;
+    return UnreadableRedisFile(file,
+                               absl::StrCat("it does not list ", part.filename().string(),
+                                            "; use another copy, or remove that part if it is outdated"));
+  }
+  return parts;
+}
+
+// Returns the format of the RDB data at the beginning, such as REDIS0010 or VALKEY080. An AOF of plain
+// commands has none.
+absl::StatusOr<std::string> RdbFormatOf(const std::filesystem::path& file, const RedisPaths& parts) {
+  std::string format;
+  for (const std::filesystem::path& part : parts) {
+    std::error_code ignored;
+    if (!std::filesystem::is_regular_file(part, ignored))
+      return UnreadableRedisFile(part, "it is no regular file");
+    std::ifstream stream(part);
+    if (!stream) return UnreadableRedisFile(part, std::strerror(errno));
+    std::string head(9, '\0');
+    head.resize(stream.read(head.data(), std::ssize(head)).gcount());
+    if (head.starts_with("REDIS") || head.starts_with("VALKEY")) format = head;
+    if (IsManifest(file) || !format.empty() || head.starts_with('*') || head.starts_with('#')) continue;
+    return UnreadableRedisFile(
+        file, head.empty() ? "it is empty"
+              : head.starts_with('{')
+                  ? "it is JSON; for the output of dump, use load"
+                  : "it is neither an RDB file nor an AOF; if it is compressed, unpack it first");
+  }
+  return format;
+}
+
+// Returns the first sentence of the first error in a server's log. Without one, returns its last line.
+std::string LoadErrorIn(absl::string_view log) {
+  if (const size_t began = log.find("Server initialized"); began != log.npos) log.remove_prefix(began);
+  absl::string_view error = "it has ended; perhaps the memory is too small";
+  for (const absl::string_view line : absl::StrSplit(log, '\n', absl::SkipWhitespace())) {
+    if (absl::StrContains(line, " * ") || absl::StrContains(line, "WARNING") || line == "Server initialized")
+      continue;
+    const size_t mark = line.find(" # ");
+    error = mark == line.npos ? line : line.substr(mark + 3);
+    if (mark != line.npos) break;
+  }
+  return std::string(error.substr(0, std::min(error.find(". "), error.find(": make a backup"))));
+}
+
+// Whether the error lies with the server rather than with the file.
+bool MayOtherServerSucceed(const std::string& error) {
+  const std::string text = absl::AsciiStrToLower(error);
   return std::ranges::any_of(
-      std::initializer_list<const char*>{"unexpected e", "short read", "checksum", "corrupt"},
+      std::initializer_list<const char*>{"format version", "module", "unknown command", "memory"},
       [&](const char* words) { return absl::StrContains(text, words); });
 }
 
@@ -123,50 +191,60 @@ bool TellsOfDamage(const std::string& log) {
 
 absl::StatusOr<std::filesystem::path> FindRedisFile(const std::filesystem::path& path) {
   std::error_code error;
-  if (std::filesystem::is_directory(path, error)) return FindInRedisFolder(path);
-  const std::filesystem::path folder = path.has_parent_path() ? path.parent_path() : ".";
-  for (const std::filesystem::path& other : ListRedisFolder(folder).value_or(RedisPaths())) {
-    if (IsManifest(other) && IsPartOf(other, path)) return other;
-  }
-  return path;
+  const std::filesystem::file_status status = std::filesystem::status(path, error);
+  if (error) return UnreadableRedisFile(path, error.message());
+  return std::filesystem::is_directory(status) ? FindInRedisFolder(path) : WholeRedisFileOf(path);
 }
 
 absl::StatusOr<std::unique_ptr<RedisFileServer>> RedisFileServer::Start(const std::filesystem::path& file,
                                                                         absl::Time deadline) {
-  std::ifstream stream(file);
-  if (!stream) return UnreadableRedisFile(file, std::strerror(errno));
-  const int first_byte = stream.peek();
-  if (first_byte == EOF) return UnreadableRedisFile(file, "it is empty");
-  if (first_byte == '{') return UnreadableRedisFile(file, "it is JSON; for the output of dump, use load");
+  const absl::StatusOr<RedisPaths> parts = PartsOf(file);
+  const absl::StatusOr<std::string> format = parts.ok() ? RdbFormatOf(file, *parts) : parts.status();
+  if (!format.ok()) return format.status();
+  const bool needs_valkey = format->starts_with("VALKEY");
   std::unique_ptr<RedisFileServer> server(new RedisFileServer());
   if (absl::Status status = server->CreateFolder(); !status.ok()) return status;
+  bool is_shared_format = *format <= "REDIS0011";  // Of Redis and Valkey.
   std::string problem = "no server is installed that could read it";
   for (const std::string& program : InstalledRedisServers()) {
     const std::string version = server->VersionOf(program);
-    if (version.empty()) continue;
+    if (version.empty() || (needs_valkey && !server->Output().starts_with("Valkey"))) continue;
     problem = absl::StrCat(program, " ", version, " cannot read it");
     // Before version 7, Redis would overlook the manifest, and start empty.
     if (IsManifest(file) && std::atoi(version.c_str()) < 7) continue;
+    if (absl::Status status = server->CopyIn(file, *parts); !status.ok()) return status;
     const absl::StatusOr<bool> has_loaded = server->Load(program, file, deadline);
     if (!has_loaded.ok()) return has_loaded.status();
-    if (*has_loaded) return server;
-    const std::string error = LoadErrorIn(server->Output());
-    if (TellsOfDamage(error)) {
-      return UnreadableRedisFile(
-          file, absl::StrCat("it is truncated or damaged (", error,
-                             "); use another copy, or mend a copy of an AOF with redis-check-aof --fix"));
+    // A server skips a command of an AOF whose options it does not know, and only logs that.
+    if (*has_loaded && !absl::StrContains(server->Output(), "== CRITICAL ==")) return server;
+    server->Stop();
+    if (*has_loaded) {
+      absl::StrAppend(&problem, " (it rejects some of its commands)");
+      is_shared_format = false;
+      continue;
     }
+    const std::string error = LoadErrorIn(server->Output());
     absl::StrAppend(&problem, " (", error, ")");
+    if (MayOtherServerSucceed(error)) continue;
+    const char* const mend = file.extension() == ".rdb" ? "" : ", or mend a copy with redis-check-aof --fix";
+    return UnreadableRedisFile(
+        file, absl::StrCat("it is truncated or damaged (", error, "); use another copy", mend));
   }
-  return UnreadableRedisFile(
-      file, absl::StrCat(problem,
-                         "; install redis-server, or valkey-server for a file of Valkey, in the version that "
-                         "has written the file or a newer one"));
+  const char* const advice = needs_valkey ? "valkey-server 9 or later"
+                             : is_shared_format
+                                 ? "redis-server 7.2 or later, or valkey-server"
+                                 : "redis-server or valkey-server in the version that has written it";
+  return UnreadableRedisFile(file, absl::StrCat(problem, "; install ", advice));
+}
+
+void RedisFileServer::Stop() {
+  if (server_ == 0) return;
+  kill(server_, SIGKILL);
+  waitpid(std::exchange(server_, 0), nullptr, 0);
 }
 
 RedisFileServer::~RedisFileServer() {
-  if (server_ != 0) kill(server_, SIGKILL);
-  if (server_ != 0) waitpid(server_, nullptr, 0);
+  Stop();
   if (guard_input_ >= 0) close(guard_input_);
   if (guard_ != 0) waitpid(guard_, nullptr, 0);
   if (folder_fd_ >= 0) close(folder_fd_);
@@ -181,8 +259,9 @@ std::string RedisFileServer::socket_path() const {
 // reach, and which the servers join.
 absl::Status RedisFileServer::CreateFolder() {
   std::error_code error;
-  std::string name = std::filesystem::absolute(
-      std::filesystem::temp_directory_path(error) / "lamppost-import-XXXXXX", error);
+  const std::filesystem::path parent = std::filesystem::temp_directory_path(error);
+  if (error) return NoRoomForCopy(error.message());
+  std::string name = std::filesystem::absolute(parent / "lamppost-import-XXXXXX", error);
   int ends[2];
   if (mkdtemp(name.data()) == nullptr || pipe2(ends, O_CLOEXEC) != 0)
     return NoRoomForCopy(std::strerror(errno));
@@ -219,8 +298,7 @@ pid_t RedisFileServer::Spawn(std::vector<std::string> words, int input_fd) const
 }
 
 std::string RedisFileServer::Output() const {
-  std::ifstream file(folder_ / "output");
-  return {std::istreambuf_iterator<char>(file), {}};
+  return ContentOfFile(folder_ / "output");
 }
 
 // The container image has scripts with the names of the servers, which only print advice.
@@ -234,23 +312,15 @@ std::string RedisFileServer::VersionOf(const std::string& program) const {
 
 // An AOF may begin with an RDB file, so the server reads each single file as an AOF. Read as an RDB file, an
 // AOF would silently lose its commands.
-absl::Status RedisFileServer::CopyIn(const std::filesystem::path& file) const {
-  const std::filesystem::path parts = folder_ / "appendonlydir";
+absl::Status RedisFileServer::CopyIn(const std::filesystem::path& file, const RedisPaths& parts) const {
+  const std::filesystem::path aof_folder = folder_ / "appendonlydir";
   std::error_code error;
-  std::filesystem::remove_all(parts, error);
-  RedisPaths sources = {file};
-  if (IsManifest(file)) {
-    absl::StatusOr<RedisPaths> all = ListRedisFolder(file.has_parent_path() ? file.parent_path() : ".");
-    if (!all.ok()) return all.status();
-    sources = *std::move(all);
-    std::erase_if(sources, [&](const std::filesystem::path& path) { return !IsPartOf(file, path); });
-    std::filesystem::create_directory(parts, error);
-  }
-  for (const std::filesystem::path& source : sources) {
-    if (!std::ifstream(source)) return UnreadableRedisFile(source, std::strerror(errno));
+  std::filesystem::remove_all(aof_folder, error);
+  if (IsManifest(file)) std::filesystem::create_directory(aof_folder, error);
+  for (const std::filesystem::path& part : parts) {
     const std::filesystem::path copy =
-        IsManifest(file) ? parts / source.filename() : folder_ / "appendonly.aof";
-    std::filesystem::copy_file(source, copy, std::filesystem::copy_options::overwrite_existing, error);
+        IsManifest(file) ? aof_folder / part.filename() : folder_ / "appendonly.aof";
+    std::filesystem::copy_file(part, copy, std::filesystem::copy_options::overwrite_existing, error);
     if (!error) std::filesystem::permissions(copy, std::filesystem::perms::owner_all, error);
     if (error) return NoRoomForCopy(error.message());
   }
@@ -259,7 +329,6 @@ absl::Status RedisFileServer::CopyIn(const std::filesystem::path& file) const {
 
 absl::StatusOr<bool> RedisFileServer::Load(const std::string& program, const std::filesystem::path& file,
                                            absl::Time deadline) {
-  if (absl::Status status = CopyIn(file); !status.ok()) return status;
   server_ =
       Spawn({program, "--port", "0", "--unixsocket", "socket", "--databases", "1024", "--save", "",
              "--appendonly", "yes", "--appendfilename", IsManifest(file) ? file.stem() : "appendonly.aof",

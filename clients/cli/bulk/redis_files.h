@@ -46,10 +46,13 @@ class RedisFileServer {
   std::string Output() const;
   // Returns a number such as 7.0.15; an empty text unless the program is a server.
   std::string VersionOf(const std::string& program) const;
-  absl::Status CopyIn(const std::filesystem::path& file) const;
+  absl::Status CopyIn(const std::filesystem::path& file,
+                      const std::vector<std::filesystem::path>& parts) const;
   // Returns false if the server has ended instead.
   absl::StatusOr<bool> Load(const std::string& program, const std::filesystem::path& file,
                             absl::Time deadline);
+  // Idempotent.
+  void Stop();
 
   std::filesystem::path folder_;
   int folder_fd_ = -1;

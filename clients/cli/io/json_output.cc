@@ -61,7 +61,8 @@ absl::Status Describe(const Json::parse_error& error) {
 }  // namespace
 
 absl::StatusOr<Json> ParseJson(absl::string_view text) {
-  if (absl::StartsWith(text, "REDIS0") || absl::StartsWith(text, "VALKEY0") || absl::StartsWith(text, "*2\r"))
+  if (absl::StartsWith(text, "REDIS0") || absl::StartsWith(text, "VALKEY0") || text == "*2" ||
+      absl::StartsWith(text, "*2\r"))
     return Wrong("the input is a file of Redis; use lamppost import");
   // In UTF-16, every other byte of Latin text is NUL, and the parser would stop at the first one.
   if (absl::StartsWith(text, "\xff\xfe") || absl::StartsWith(text, "\xfe\xff") ||

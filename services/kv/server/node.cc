@@ -583,8 +583,10 @@ void Node::CreateRedisServer() {
   options.cluster = settings_.cluster;
   options.driver = driver_.get();
   options.store = storage_.get();
-  if (settings_.sentinel)
-    options.sentinel = {settings_.sentinel->port, settings_.sentinel_name, settings_.sentinel_announced};
+  if (settings_.sentinel) {
+    options.sentinel = {settings_.sentinel->port, settings_.sentinel_name, settings_.sentinel_announced,
+                        [this] { return links_->IsConnected(); }};
+  }
   options.value_bytes_max = settings_.value_bytes_max;
   options.command_timeout_ms = settings_.redis_command_timeout_ms;
   options.socket_threads = settings_.redis_threads;

@@ -111,7 +111,7 @@ void DeclareSentinel(CLI::App* app, Flags* flags) {
       ->type_name("NAME");
   app->add_option("--redis-sentinel-announce", flags->sentinel_announce,
                   "Tell Sentinel clients that this node's Redis port is at HOST:PORT; if not given, "
-                  "--redis-port at the IP address that the client has reached")
+                  "--redis-port at the host at which the other node reaches this one")
       ->type_name("ADDRESS");
 }
 

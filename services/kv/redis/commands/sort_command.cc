@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/commands/collection_command.h"
 
 namespace lamppost::kv::redis {
@@ -75,9 +76,9 @@ std::optional<SortOptions> ParseSortOptions(const Call& call) {
 // absent, so the reply waits for its unconfirmed writes.
 std::optional<std::string> LookUp(const Call& call, absl::string_view pattern, const std::string& element) {
   if (pattern == "#") return element;
-  call.transaction.NoteProgress(1 + pattern.size() / Transaction::kBytesInAStep);
+  call.transaction.NoteProgress(1 + (pattern.size() + element.size()) / Transaction::kBytesInAStep);
   const size_t star = pattern.find('*');
-  if (star == absl::string_view::npos) return std::nullopt;
+  if (star == absl::string_view::npos || element.size() > kKeyBytesMax) return std::nullopt;
   const absl::string_view rest = pattern.substr(star + 1);
   const size_t arrow = rest.find("->");
   const bool has_field = arrow != absl::string_view::npos && arrow + 2 < rest.size();

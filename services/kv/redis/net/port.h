@@ -214,7 +214,7 @@ class Port {
   std::optional<uint64_t> route_changes_;    // PublishedRoute::changes for route_.
   std::optional<uint64_t> drained_version_;  // The latest one that was reported.
   NextHop next_hop_;
-  SentinelWatch sentinel_watch_{hub_.options.driver, &next_hop_};
+  SentinelWatch sentinel_watch_{&hub_.options, &next_hop_};
   std::vector<std::function<void()>> retries_;  // At most one for each channel.
   std::atomic<bool> has_retries_{false};
 

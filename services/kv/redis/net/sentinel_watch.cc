@@ -23,6 +23,9 @@ SentinelWatch::Master SentinelWatch::MasterFor(const Route& route) const {
   const bool has_primary = route.kind == Route::Kind::kExecute || route.kind == Route::Kind::kTunnel;
   if (!has_primary || !driver_->route().Serves(MonotonicMs()) || health == NodeState::kUnresponsive)
     return Master::kAwaited;
+  // The route outlasts a killed primary for a moment, and node-redis would try that address for ever.
+  if (route.kind == Route::Kind::kTunnel && !options_.sentinel->is_connected_to_peer())
+    return Master::kAwaited;
   if (route.kind == Route::Kind::kTunnel && addresses_.peer_redis) return Master::kPeer;
   return next_hop_->IsFailing() ? Master::kAwaited : Master::kSelf;
 }

@@ -14,6 +14,7 @@
 
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/net/next_hop.h"
+#include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/pair_addresses.h"
 #include "services/kv/redis/session/sentinel_session.h"
 
@@ -26,7 +27,8 @@ class SentinelWatch {
   static constexpr uint64_t kPollMs = 50;
 
   // Both must outlive this object.
-  SentinelWatch(const Driver* driver, const NextHop* next_hop) : driver_(driver), next_hop_(next_hop) {}
+  SentinelWatch(const Options* options, const NextHop* next_hop)
+      : options_(*options), driver_(options->driver), next_hop_(next_hop) {}
 
   // Call it every kPollMs. Returns whether the node should send +switch-master now.
   bool Poll();
@@ -42,6 +44,7 @@ class SentinelWatch {
  private:
   Master MasterFor(const Route& route) const;
 
+  const Options& options_;
   const Driver* const driver_;
   const NextHop* const next_hop_;
   PairAddresses addresses_;

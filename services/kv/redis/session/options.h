@@ -30,6 +30,7 @@ struct SentinelOptions {
   // The address of the Redis port. Unset: as in PairAddresses, or else at the IP address that a client has
   // reached.
   std::optional<Address> announced;
+  std::function<bool()> is_connected_to_peer;  // Thread-safe.
 };
 
 struct Options {

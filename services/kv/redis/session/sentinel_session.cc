@@ -13,6 +13,7 @@ namespace lamppost::kv::redis {
 namespace {
 
 constexpr absl::string_view kSwitchChannel = "+switch-master";
+constexpr absl::string_view kReplicaChannel = "+slave";
 constexpr absl::string_view kNoMaster = "LOADING this node knows no primary now; ask the other one";
 
 void ReplyWords(std::initializer_list<absl::string_view> words, Reply* reply) {
@@ -162,8 +163,11 @@ void SentinelSession::Subscribe(Kind kind, const Request& request, Reply* reply)
                                        " subscriptions of at most ", kNameBytesMax, " bytes"));
     }
     size_t work = 0;
-    subscriptions_[{kind, name}] =
-        kind == Kind::kPattern ? Glob(name, &work).Matches(kSwitchChannel, &work) : name == kSwitchChannel;
+    std::vector<absl::string_view>& channels =
+        subscriptions_[{kind, name}] = {kSwitchChannel, kReplicaChannel};
+    std::erase_if(channels, [&](absl::string_view channel) {
+      return kind == Kind::kPattern ? !Glob(name, &work).Matches(channel, &work) : name != channel;
+    });
     Confirm(verb, &name, reply);
   }
 }
@@ -171,7 +175,7 @@ void SentinelSession::Subscribe(Kind kind, const Request& request, Reply* reply)
 void SentinelSession::Unsubscribe(Kind kind, const Request& request, Reply* reply) {
   const absl::string_view verb = kind == Kind::kPattern ? "punsubscribe" : "unsubscribe";
   std::vector<std::string> names(request.begin() + 1, request.end());
-  for (const auto& [subscription, matches] : subscriptions_) {
+  for (const auto& [subscription, channels] : subscriptions_) {
     if (request.size() == 1 && subscription.first == kind) names.push_back(subscription.second);
   }
   if (names.empty()) Confirm(verb, nullptr, reply);
@@ -188,20 +192,25 @@ void SentinelSession::Confirm(absl::string_view verb, const std::string* name, R
   reply->Integer(std::ssize(subscriptions_));
 }
 
-// The message has the old address and the new one. The old one is always that of the other node.
+// The old master is always the other node. As at Redis Sentinel, a second message calls it a replica now.
+// node-redis 5 moves only after that one.
 void SentinelSession::Announce(const View& view, std::string* output) const {
   if (!view.HasMaster()) return;
-  const Address from =
+  const Address old =
       view.master == Master::kPeer ? view.own_redis : view.peer_redis.value_or(view.own_redis);
-  const Address& to = view.MasterAddress();
-  const std::string text = absl::StrCat(name_, " ", from.host, " ", from.port, " ", to.host, " ", to.port);
+  const std::string from = absl::StrCat(" ", old.host, " ", old.port);
+  const std::string to = absl::StrCat(" ", view.MasterAddress().host, " ", view.MasterAddress().port);
+  const std::string switched = absl::StrCat(name_, from, to);
+  const std::string replica = absl::StrCat("slave ", old.HostPort(), from, " @ ", name_, to);
   Reply reply(output, version_);
-  for (const auto& [subscription, matches] : subscriptions_) {
-    if (!matches) continue;
-    const bool is_pattern = subscription.first == Kind::kPattern;
-    reply.Push(is_pattern ? 4 : 3);
-    is_pattern ? ReplyWords({"pmessage", subscription.second}, &reply) : reply.Bulk("message");
-    ReplyWords({kSwitchChannel, text}, &reply);
+  for (const auto& [subscription, channels] : subscriptions_) {
+    for (const absl::string_view channel : channels) {
+      if (channel == kReplicaChannel && !view.peer_redis) continue;
+      const bool is_pattern = subscription.first == Kind::kPattern;
+      reply.Push(is_pattern ? 4 : 3);
+      is_pattern ? ReplyWords({"pmessage", subscription.second}, &reply) : reply.Bulk("message");
+      ReplyWords({channel, channel == kSwitchChannel ? switched : replica}, &reply);
+    }
   }
 }
 

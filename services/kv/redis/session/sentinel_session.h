@@ -17,6 +17,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/string_view.h"
 #include "services/common/address.h"
@@ -58,7 +59,7 @@ class SentinelSession {
 
   // Consumes *input up to the end of the next request, and appends the reply to *output. REQUIRES: !IsOver.
   void Answer(absl::string_view* input, const View& view, std::string* output);
-  // Appends the message +switch-master for each subscription that it matches, if there is a master.
+  // Appends the messages about a new master for each subscription that they match, if there is a master.
   void Announce(const View& view, std::string* output) const;
   // Whether the client has sent QUIT or an invalid request. Disconnect it after the output.
   bool IsOver() const { return is_over_; }
@@ -79,7 +80,8 @@ class SentinelSession {
   std::string name_;
   RequestParser parser_;
   Resp version_ = Resp::k2;
-  std::map<std::pair<Kind, std::string>, bool> subscriptions_;  // Whether each one matches +switch-master.
+  // The channels of Announce that each subscription matches.
+  std::map<std::pair<Kind, std::string>, std::vector<absl::string_view>> subscriptions_;
   bool is_over_ = false;
 };
 

@@ -473,17 +473,18 @@ PeerLink* PeerLinks::ConnectedLink() {
   return nullptr;
 }
 
+bool PeerLinks::IsConnected() {
+  absl::MutexLock lock(&mutex_);
+  return ConnectedLink() != nullptr;
+}
+
 PrimaryLink PeerLinks::LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials) {
-  const auto is_connected = [this] {
-    absl::MutexLock lock(&mutex_);
-    return ConnectedLink() != nullptr;
-  };
   const auto new_channel = [this, credentials = std::move(credentials)] {
     absl::MutexLock lock(&mutex_);
     const PeerLink* const link = ConnectedLink();
     return link == nullptr ? nullptr : link->NewChannel(credentials);
   };
-  return {is_connected, new_channel};
+  return {[this] { return IsConnected(); }, new_channel};
 }
 
 void PeerLinks::Shutdown() {

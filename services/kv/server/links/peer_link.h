@@ -137,6 +137,8 @@ class PeerLinks {
   bool IsSendingSince(uint64_t ms);
   // For the Proxy of a pair, which has one peer. credentials: for its channels; null for plain text.
   PrimaryLink LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials);
+  // Whether the stream to any peer is open. Thread-safe.
+  bool IsConnected();
   // Ends all links and opens no more. Thread-safe.
   void Shutdown();
   // Blocks until gRPC has finished all links. Call it after Shutdown.
