@@ -35,11 +35,11 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"churn", &Parts::churn},
                                                {"etcd", &Parts::etcd},
                                                {"redis", &Parts::redis},
-                                               {"redis-protocol", &Parts::redis_protocol},
-                                               {"redis-primary", &Parts::redis_primary},
+                                               {"one-node", &Parts::one_node},
+                                               {"pair", &Parts::pair},
+                                               {"replica", &Parts::replica},
                                                {"collections", &Parts::collections},
-                                               {"queue", &Parts::queue},
-                                               {"hgetall", &Parts::hgetall},
+
                                                {"bulk-write", &Parts::bulk_write}};
   return *names;
 }
@@ -106,7 +106,8 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
   app.add_option("--key-space", options.key_space, "Number of keys from which Put and Get choose randomly")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{10'000'000}));
-  app.add_option("--command-keys", options.command_keys, "Number of keys for the part redis-protocol")
+  app.add_option("--command-keys", options.command_keys,
+                 "Number of keys for the parts one-node, pair and replica")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{100'000'000}));
   app.add_option("--pairs", options.pairs, "Number of pairs of rounds for each ratio")
@@ -126,7 +127,7 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{100'000'000}));
   app.add_option("--jobs", options.jobs,
-                 "Number of jobs that pass through the queue between its measurements")
+                 "Number of jobs that pass through the old queue of the part collections")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{1'000'000'000}));
   app.add_option("--bullmq-jobs", options.bullmq_jobs, "Number of jobs that BullMQ adds and runs in a round")

@@ -26,11 +26,10 @@ struct Parts {
   bool churn = true;
   bool redis = true;
   bool bulk_write = true;
-  bool redis_protocol = true;
-  bool redis_primary = true;
+  bool one_node = true;
+  bool pair = true;
+  bool replica = true;
   bool collections = true;
-  bool queue = true;
-  bool hgetall = true;
 };
 
 struct Options {
@@ -45,14 +44,14 @@ struct Options {
   int concurrency = 128;
   uint64_t value_bytes = 100;
   uint64_t key_space = 100'000;
-  uint64_t command_keys = 500'000;  // Of the part redis-protocol.
+  uint64_t command_keys = 500'000;  // Of the parts one-node, pair and replica.
   int pairs = 5;
   int64_t round_ms = 3000;
   int64_t warm_up_ms = 2000;
   uint64_t catch_up_keys = 1'000'000;
   int64_t churn_ms = 40'000;
   uint64_t members = 1'000'000;   // Of the large collections.
-  uint64_t jobs = 1'000'000;      // That pass through the queue between its two measurements.
+  uint64_t jobs = 1'000'000;      // That pass through the old queue.
   uint64_t bullmq_jobs = 10'000;  // Of a round.
   uint64_t backlog_jobs = 100'000;
 };

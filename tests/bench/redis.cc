@@ -18,6 +18,7 @@
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "tests/bench/keys.h"
+#include "tests/bench/redis_calls.h"
 #include "tests/integration/testing/ports.h"
 
 namespace lamppost::bench {
@@ -129,25 +130,27 @@ Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int 
   return contender;
 }
 
+absl::Status FillWithCommands(int port, const RedisWords& command, uint64_t count,
+                              const std::function<RedisWords(uint64_t)>& item_at) {
+  constexpr size_t kCommandBytes = 100'000;
+  RedisConnection connection(port);
+  absl::Status status;
+  for (uint64_t next = 0; status.ok() && next < count;) {
+    RedisWords words = command;
+    for (size_t bytes = 0; bytes < kCommandBytes && next < count; ++next) {
+      for (std::string& word : item_at(next)) bytes += words.emplace_back(std::move(word)).size();
+    }
+    status = connection.Call(RedisCall().Add(words));
+  }
+  return status;
+}
+
 absl::Status FillWithMset(int port, const KeySpace& space,
                           const std::function<std::string(uint64_t)>& key_at) {
-  // A node limits the size of a command.
-  const uint64_t keys_per_command = std::min<uint64_t>(1000, (1 << 20) / space.value_bytes);
   Random random(1);
-  for (uint64_t begin = 0; begin < space.keys; begin += keys_per_command) {
-    const uint64_t end = std::min(begin + keys_per_command, space.keys);
-    // Inline commands cannot contain arbitrary bytes, so this one is an array of strings with their lengths.
-    std::string command = absl::StrCat("*", 1 + 2 * (end - begin), "\r\n$4\r\nMSET");
-    for (uint64_t i = begin; i < end; ++i) {
-      for (const std::string& argument : {key_at(i), RandomValue(space.value_bytes, &random)}) {
-        absl::StrAppend(&command, "\r\n$", argument.size(), "\r\n", argument);
-      }
-    }
-    const std::string answer = SendCommand(port, command);
-    if (answer != "+OK\r\n")
-      return absl::InternalError(absl::StrCat("the server rejected an MSET: ", answer));
-  }
-  return absl::OkStatus();
+  return FillWithCommands(port, {"MSET"}, space.keys, [&](uint64_t index) {
+    return RedisWords{key_at(index), RandomValue(space.value_bytes, &random)};
+  });
 }
 
 std::string ChangingValue(size_t bytes) {
@@ -158,8 +161,12 @@ std::string ChangingValue(size_t bytes) {
   return absl::StrCat(text, kDigits);
 }
 
+std::string RedisBenchmarkDigits(uint64_t index) {
+  return absl::StrFormat("%012d", index);
+}
+
 std::string RedisBenchmarkKeyAt(uint64_t index) {
-  return absl::StrFormat("key:%012d", index);
+  return "key:" + RedisBenchmarkDigits(index);
 }
 
 absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
@@ -207,6 +214,7 @@ absl::Status RedisServers::StartServer() {
       programs_.server, "--port", absl::StrCat(ports_[processes_.size()]), "--bind", "127.0.0.1",
       "--dir",          own};
   if (absl::EndsWith(programs_.server, "kvrocks")) {
+    argv.insert(argv.end(), {"--rocksdb.write_options.sync", appendfsync_ == "always" ? "yes" : "no"});
     if (!processes_.empty()) argv.insert(argv.end(), {"--slaveof", absl::StrCat("127.0.0.1 ", ports_[0])});
   } else {
     // By default, a master waits 5 s for more replicas before it sends its data to a new one.

@@ -25,9 +25,11 @@ struct RedisPrograms {
 
 inline constexpr char kRandomKey[] = "key:__rand_int__";
 
+using RedisWords = std::vector<std::string>;
+
 struct RedisLoad {
   // redis-benchmark replaces each __rand_int__ by twelve digits, which name one of the keys.
-  std::vector<std::string> command;
+  RedisWords command;
   int connections = 0;
   int pipeline = 1;  // The calls in flight on each connection.
   uint64_t keys = 0;
@@ -38,6 +40,10 @@ struct RedisLoad {
 Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int port, const RedisLoad& load,
                            const std::string& directory);
 
+// Sends the words of `count` items to a port on loopback, many after each copy of `command`. REQUIRES: its
+// reply is one line.
+absl::Status FillWithCommands(int port, const RedisWords& command, uint64_t count,
+                              const std::function<RedisWords(uint64_t)>& item_at);
 // Writes all keys of a key space with MSET to a port on loopback. `key_at` names the keys.
 absl::Status FillWithMset(int port, const KeySpace& space,
                           const std::function<std::string(uint64_t)>& key_at);
@@ -45,7 +51,8 @@ absl::Status FillWithMset(int port, const KeySpace& space,
 // Returns a word for RedisLoad that becomes one of many values of about this size.
 std::string ChangingValue(size_t bytes);
 
-// The index-th key that redis-benchmark uses for SET and GET.
+// The index-th text that redis-benchmark uses for __rand_int__, and for kRandomKey.
+std::string RedisBenchmarkDigits(uint64_t index);
 std::string RedisBenchmarkKeyAt(uint64_t index);
 
 struct Haproxy {
@@ -57,7 +64,7 @@ struct Haproxy {
 absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
                                      const std::string& directory);
 
-// Redis and Valkey use append-only files; a server called kvrocks has its defaults.
+// Redis and Valkey use append-only files; a server called kvrocks syncs its log only with "always".
 // The destructor kills them. Not thread-safe.
 class RedisServers {
  public:

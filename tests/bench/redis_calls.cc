@@ -12,7 +12,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "tests/bench/redis.h"
 #include "tests/integration/testing/ports.h"
 
 namespace lamppost::bench {
@@ -25,12 +24,10 @@ class CallRound {
  public:
   CallRound(const MakeRedisCall& make_call, Random* random) : make_call_(make_call), random_(random) {}
 
-  // Ends at the first of the two limits. REQUIRES: calls_max > 0.
-  absl::StatusOr<LoadResult> Run(int port, int connections, absl::Duration duration, uint64_t calls_max) {
+  absl::StatusOr<LoadResult> Run(int port, int connections, absl::Duration duration) {
     for (int i = 0; i < connections; ++i)
       sockets_.push_back({connections_.emplace_back(port).fd(), POLLIN, 0});
     sent_.resize(connections);
-    calls_left_ = calls_max;
     const absl::Time start = absl::Now();
     end_ = start + duration;
     absl::Status status;
@@ -48,8 +45,6 @@ class CallRound {
 
  private:
   absl::Status Send(int i) {
-    if (calls_left_ == 0) return absl::OkStatus();
-    --calls_left_;
     const RedisCall call = make_call_(random_);
     sent_[i] = absl::Now();
     ++in_flight_;
@@ -82,7 +77,6 @@ class CallRound {
   std::vector<pollfd> sockets_;   // One for each connection.
   std::vector<absl::Time> sent_;  // Of each connection's latest call.
   int in_flight_ = 0;
-  uint64_t calls_left_ = 0;
   absl::Time end_;
   std::vector<double> latencies_us_;
 };
@@ -135,24 +129,13 @@ absl::Status RedisConnection::Receive() {
 Contender RedisCallsOf(std::string name, int port, int connections, MakeRedisCall make_call) {
   Contender contender;
   contender.name = std::move(name);
-  // The rounds of all contenders differ, and from FillWithMset: a SET of a key's own bytes would be a
+  // The rounds of all contenders differ: a SET of a key's own bytes would be a
   // renewal.
   contender.run = [=](int64_t duration_ms) {
     Random random(static_cast<uint64_t>(absl::ToUnixNanos(absl::Now())));
-    return CallRound(make_call, &random).Run(port, connections, absl::Milliseconds(duration_ms), UINT64_MAX);
+    return CallRound(make_call, &random).Run(port, connections, absl::Milliseconds(duration_ms));
   };
   return contender;
-}
-
-absl::Status MakeRedisCalls(int port, uint64_t calls, const MakeRedisCall& make_call) {
-  if (calls == 0) return absl::OkStatus();
-  Random random(1);
-  return CallRound(make_call, &random).Run(port, /*connections=*/4, absl::InfiniteDuration(), calls).status();
-}
-
-RedisCall RandomSet(const KeySpace& space, Random* random) {
-  return RedisCall().Add(
-      {"SET", RedisBenchmarkKeyAt(random->Below(space.keys)), RandomValue(space.value_bytes, random)});
 }
 
 }  // namespace lamppost::bench

@@ -10,7 +10,6 @@
 
 #include "absl/status/status.h"
 #include "tests/bench/keys.h"
-#include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
 
 namespace lamppost::bench {
@@ -51,12 +50,6 @@ class RedisConnection {
 // Returns a contender that keeps one call in flight on each connection to a port on loopback. An error reply
 // fails the round.
 Contender RedisCallsOf(std::string name, int port, int connections, MakeRedisCall make_call);
-
-// Makes this number of calls over a few connections.
-absl::Status MakeRedisCalls(int port, uint64_t calls, const MakeRedisCall& make_call);
-
-// A SET of a random key of redis-benchmark.
-RedisCall RandomSet(const KeySpace& space, Random* random);
 
 }  // namespace lamppost::bench
 

@@ -24,14 +24,12 @@
 #include "tests/bench/catch_up.h"
 #include "tests/bench/churn.h"
 #include "tests/bench/cluster.h"
-#include "tests/bench/collections.h"
 #include "tests/bench/commands.h"
 #include "tests/bench/files.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
 #include "tests/bench/redis.h"
-#include "tests/bench/redis_calls.h"
 #include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/process.h"
 
@@ -131,10 +129,6 @@ class Runner {
     if (status.ok()) status = MeasureIntervalNodes();
     if (status.ok()) status = MeasureSingleNode();
     if (status.ok()) status = MeasureRedisProtocol();
-    if (status.ok()) status = MeasurePrimary();
-    if (status.ok()) status = MeasureCollections();
-    if (status.ok()) status = MeasureIf(options_.parts.queue, &Runner::MeasureQueue);
-    if (status.ok()) status = MeasureIf(options_.parts.hgetall, &Runner::MeasureHashReads);
     if (!status.ok()) return status;
     if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
     if (status = CatchUp(); !status.ok()) return status;
@@ -173,14 +167,22 @@ class Runner {
   }
 
   absl::Status MeasureRedisProtocol() {
-    if (!options_.parts.redis_protocol || redis_programs_.server.empty()) return absl::OkStatus();
-    return MeasureCommands(redis_programs_, Path("commands"), report_);
+    if (redis_programs_.server.empty()) return absl::OkStatus();
+    const Parts& parts = options_.parts;
+    absl::Status status;
+    if (parts.one_node) status = MeasureCommands(redis_programs_, /*replicas=*/0, Path("one-node"), report_);
+    if (status.ok() && parts.pair)
+      status = MeasureCommands(redis_programs_, /*replicas=*/1, Path("pair"), report_);
+    if (!options_.baseline_program.empty()) return status;
+    if (status.ok() && parts.replica) status = MeasureReplica(redis_programs_, Path("replica"), report_);
+    if (status.ok() && parts.collections)
+      status = MeasureCollections(redis_programs_, Path("collections"), report_);
+    return status;
   }
 
   absl::Status CompareWithBaseline() {
-    absl::Status status = CompareCallsWithBaseline();
-    if (status.ok()) status = MeasureRedisProtocol();
-    return status.ok() ? MeasureIf(options_.parts.hgetall, &Runner::MeasureHashReads) : status;
+    const absl::Status status = CompareCallsWithBaseline();
+    return status.ok() ? MeasureRedisProtocol() : status;
   }
 
   absl::Status CompareCallsWithBaseline() {
@@ -349,8 +351,8 @@ class Runner {
   // Returns empty paths if Redis is not installed, or if no selected part needs it.
   RedisPrograms FindRedis() {
     const Parts& parts = options_.parts;
-    if (!parts.page && !parts.redis && !parts.bulk_write && !parts.catch_up && !parts.redis_protocol &&
-        !parts.redis_primary && !parts.bullmq && !parts.backlog)
+    if (!parts.page && !parts.redis && !parts.bulk_write && !parts.catch_up && !parts.one_node &&
+        !parts.pair && !parts.replica && !parts.collections && !parts.bullmq && !parts.backlog)
       return {};
     RedisPrograms programs = {FindProgram("redis-server"), FindProgram("redis-benchmark")};
     if (!programs.server.empty() && !programs.benchmark.empty()) return programs;
@@ -365,209 +367,23 @@ class Runner {
     if (!redis.ok()) return redis.status();
     absl::Status status;
     if (options_.parts.redis) {
-      status = Compare(RedisCalls("Redis SET, everysec, by redis-benchmark", **redis, RedisLoadOf("SET", 1)),
+      status = Compare(RedisSets("Redis SET, everysec, by redis-benchmark", **redis, /*pipeline=*/1),
                        NodePuts("Put, interval", *nodes_, RequestIds::kWithout));
     }
     if (status.ok() && options_.parts.bulk_write) {
-      status = Compare(RedisCalls("Redis SET, redis-benchmark -P 16", **redis, RedisLoadOf("SET", 16)),
-                       BulkWrites());
+      status = Compare(RedisSets("Redis SET, redis-benchmark -P 16", **redis, /*pipeline=*/16), BulkWrites());
     }
     return status;
   }
 
-  // Measures the price of one primary: for writes, and for the clients of a replica.
-  absl::Status MeasurePrimary() {
-    if (!options_.parts.redis_primary || redis_programs_.server.empty()) return absl::OkStatus();
-    PrintProgress("two nodes with a primary, --durability sync");
-    auto started = StartRedisNodes(options_.node_program);
-    if (!started.ok()) return started.status();
-    Cluster& nodes = **started;
-    const absl::StatusOr<int> primary = nodes.WaitForPrimary();
-    if (!primary.ok()) return primary.status();
-    const auto before = nodes.Status(*primary);
-    if (!before.ok()) return before.status();
-    absl::Status status = CompareWithWait(nodes, *primary);
-    if (status.ok()) status = CompareWithHaproxy(nodes, *primary);
-    if (!status.ok()) return status;
-    const auto after = nodes.Status(*primary);
-    if (!after.ok()) return after.status();
-    if (after->pair().epoch() != before->pair().epoch()) {
-      report_->notes.push_back(
-          "The ratios of the primary are invalid, because the in-sync set has changed: " +
-          after->pair().detail());
-    }
-    return nodes.Stop();
-  }
-
-  absl::Status CompareWithWait(Cluster& nodes, int primary) {
-    auto redis = StartRedisPair("always");
-    if (!redis.ok()) return redis.status();
-    const auto set_and_wait = [this](Random* random) {
-      return RandomSet(space_, random).Add({"WAIT", "1", "0"});
-    };
-    return Compare(ServedBy(**redis, RedisCallsOf("Redis SET and WAIT 1 0, always", (*redis)->master_port(),
-                                                  options_.concurrency, set_and_wait)),
-                   CallsAt({&nodes, nodes.redis_port(primary)}, "SET at the primary, sync", Sets()));
-  }
-
-  absl::Status CompareWithHaproxy(Cluster& nodes, int primary) {
-    const std::string program = FindProgram("haproxy");
-    if (program.empty()) {
-      report_->notes.push_back("Comparisons with HAProxy: skipped, because it is not installed");
-      return absl::OkStatus();
-    }
-    const absl::StatusOr<Haproxy> proxy =
-        StartHaproxy(program, nodes.redis_port(primary), options_.concurrency, directory_->path());
-    if (!proxy.ok()) return proxy.status();
-    for (const std::string command : {"GET", "SET"}) {
-      const RedisLoad load = RedisLoadOf(command, 1);
-      Contender proxied = RedisCalls(command + " through HAProxy", nodes, proxy->port, load);
-      proxied.server_cpu_seconds = [&] { return nodes.CpuSeconds() + proxy->process->CpuSeconds(); };
-      const absl::Status status = Compare(
-          proxied, RedisCalls(command + " through a replica", nodes, nodes.redis_port(1 - primary), load));
-      if (!status.ok()) return status;
-    }
-    return absl::OkStatus();
-  }
-
-  // The Redis port of a primary.
-  struct Primary {
-    Cluster* nodes;
-    int port;
-  };
-
-  // Calls `measure` with two new nodes of the program.
-  absl::Status WithPrimary(const std::string& program, const std::function<absl::Status(Primary)>& measure) {
-    auto nodes = StartRedisNodes(program);
-    if (!nodes.ok()) return nodes.status();
-    const absl::StatusOr<int> primary = (*nodes)->WaitForPrimary();
-    absl::Status status =
-        primary.ok() ? measure({nodes->get(), (*nodes)->redis_port(*primary)}) : primary.status();
-    status.Update((*nodes)->Stop());
-    return status;
-  }
-
-  // Compares the changes of a large collection with those of a small one.
-  absl::Status MeasureCollection(Primary primary, CollectionType type) {
-    const MeasuredCollection small{type, kSmallCollectionMembers};
-    const MeasuredCollection large{type, options_.members};
-    PrintProgress(large.Name());
-    absl::Status status = small.Fill(primary.port);
-    if (status.ok()) status = large.Fill(primary.port);
-    if (status.ok()) status = primary.nodes->WaitConverged(kConvergeMs);
-    if (!status.ok()) return status;
-    return Compare(CallsAt(primary, small.Name(), small.Changes()),
-                   CallsAt(primary, large.Name(), large.Changes()));
-  }
-
-  // Compares a queue with SET, while it is new and after many jobs.
-  absl::Status MeasureQueue(Primary primary) {
-    const MeasuredQueue queue{options_.value_bytes};
-    const auto compare = [&](const std::string& name) {
-      if (absl::Status status = primary.nodes->WaitConverged(kConvergeMs); !status.ok()) return status;
-      report_->notes.push_back(absl::StrCat("Files of a node before \"", name, "\": ",
-                                            FileBytes(primary.nodes->DataDirectory(0)) >> 20, " MiB"));
-      return Compare(CallsAt(primary, "SET at the primary, sync", Sets()),
-                     CallsAt(primary, name, queue.Jobs()));
-    };
-    absl::Status status = queue.Fill(primary.port);
-    if (status.ok()) status = compare("RPUSH+LPOP, new queue");
-    PrintProgress(absl::StrCat(options_.jobs, " jobs"));
-    if (status.ok()) status = queue.PassJobs(primary.port, options_.jobs);
-    return status.ok() ? compare(absl::StrCat("RPUSH+LPOP, after ", options_.jobs, " jobs")) : status;
-  }
-
-  // Each measurement has nodes of its own, so that it does not pay for the compactions of another.
-  absl::Status MeasureCollections() {
-    if (!options_.parts.collections) return absl::OkStatus();
-    for (const auto type : {CollectionType::kHash, CollectionType::kSet, CollectionType::kSortedSet}) {
-      const absl::Status status = WithPrimary(
-          options_.node_program, [&](Primary primary) { return MeasureCollection(primary, type); });
-      if (!status.ok()) return status;
-    }
-    return absl::OkStatus();
-  }
-
-  // Compares HGETALL with that of the baseline program, or without one with HGET.
-  absl::Status MeasureHashReads(Primary primary) {
-    const MeasuredHashes hashes{space_.keys / kSmallCollectionMembers};
-    const auto fill = [&hashes](Primary at) {
-      const absl::Status status = hashes.Fill(at.port);
-      return status.ok() ? at.nodes->WaitConverged(kConvergeMs) : status;
-    };
-    if (absl::Status status = fill(primary); !status.ok()) return status;
-    const Contender reads = CallsAt(primary, "HGETALL of 10 fields", hashes.Reads());
-    if (options_.baseline_program.empty())
-      return Compare(CallsAt(primary, "HGET of 1 field", hashes.ReadsOfAField()), reads);
-    return WithPrimary(options_.baseline_program, [&](Primary baseline) {
-      const absl::Status status = fill(baseline);
-      return status.ok() ? Compare(CallsAt(baseline, "baseline, HGETALL", hashes.Reads()), reads) : status;
-    });
-  }
-
-  absl::Status MeasureIf(bool is_selected, absl::Status (Runner::*measure)(Primary)) {
-    if (!is_selected) return absl::OkStatus();
-    return WithPrimary(options_.node_program, [&](Primary primary) { return (this->*measure)(primary); });
-  }
-
-  MakeRedisCall Sets() const {
-    return [this](Random* random) { return RandomSet(space_, random); };
-  }
-
-  Contender CallsAt(Primary primary, std::string name, MakeRedisCall make_call) const {
-    return ServedBy(*primary.nodes,
-                    RedisCallsOf(std::move(name), primary.port, options_.concurrency, std::move(make_call)));
-  }
-
-  // Two nodes that hold the keys of redis-benchmark and have converged.
-  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& program) {
-    auto nodes =
-        Cluster::Start(program, "sync", Path(absl::StrCat("nodes-", ++clusters_)), 2, RedisPorts::kPrimary);
-    if (!nodes.ok()) return nodes;
-    absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
-    if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);
-    if (!status.ok()) return status;
-    return nodes;
-  }
-
-  // The same with a Redis master and one replica.
-  absl::StatusOr<std::unique_ptr<RedisServers>> StartRedisPair(const std::string& appendfsync) {
-    auto redis =
-        RedisServers::Start(redis_programs_, Path(absl::StrCat("redis-", ++clusters_)), 1, appendfsync);
-    if (!redis.ok()) return redis;
-    absl::Status status = FillWithMset((*redis)->master_port(), space_, RedisBenchmarkKeyAt);
-    if (status.ok()) status = (*redis)->WaitConverged();
-    if (!status.ok()) return status;
-    return redis;
-  }
-
-  // command: GET or SET.
-  RedisLoad RedisLoadOf(const std::string& command, int pipeline) const {
-    RedisLoad load = {{command, kRandomKey}, options_.concurrency, pipeline, space_.keys};
-    if (command == "SET") load.command.push_back(ChangingValue(space_.value_bytes));
-    return load;
-  }
-
-  Contender RedisCalls(std::string name, RedisServers& redis, const RedisLoad& load) {
-    return ServedBy(redis, RedisBenchmarkOf(std::move(name), redis_programs_, redis.master_port(), load,
-                                            directory_->path()));
-  }
-
-  Contender RedisCalls(std::string name, Cluster& nodes, int port, const RedisLoad& load) {
-    return ServedBy(nodes,
-                    RedisBenchmarkOf(std::move(name), redis_programs_, port, load, directory_->path()));
-  }
-
-  static Contender ServedBy(RedisServers& redis, Contender calls) {
-    calls.server_cpu_seconds = [&redis] { return redis.CpuSeconds(); };
-    calls.settle = [&redis] { return redis.WaitConverged(); };
-    return calls;
-  }
-
-  static Contender ServedBy(Cluster& nodes, Contender calls) {
-    calls.server_cpu_seconds = CpuOf(nodes);
-    calls.settle = [&nodes] { return nodes.WaitConverged(kConvergeMs); };
-    return calls;
+  Contender RedisSets(std::string name, RedisServers& redis, int pipeline) {
+    const RedisLoad load = {
+        {"SET", kRandomKey, ChangingValue(space_.value_bytes)}, options_.concurrency, pipeline, space_.keys};
+    Contender sets =
+        RedisBenchmarkOf(std::move(name), redis_programs_, redis.master_port(), load, directory_->path());
+    sets.server_cpu_seconds = [&redis] { return redis.CpuSeconds(); };
+    sets.settle = [&redis] { return redis.WaitConverged(); };
+    return sets;
   }
 
   Contender BulkWrites() {
