@@ -310,6 +310,8 @@ constexpr Description kAll[] = {
      "A catch-up or full Sync brings no request ids of replaced versions."},
     {Mutation::kRetryRunsInCut, Part::kStore, "retry-runs-in-cut",
      "Without a witness, a node that serves alone runs a marked retry."},
+    {Mutation::kDeletionSkippedInCut, Part::kStore, "deletion-skipped-in-cut",
+     "A node that serves alone writes no tombstone for an absent key."},
     {Mutation::kFinalEviction, Part::kStore, "final-eviction", "A former primary cannot undo an eviction."},
     {Mutation::kExpiredKeysCount, Part::kStore, "expired-keys-count",
      "An expired key counts towards the limit of the live data until the node removes it."},

@@ -177,6 +177,7 @@ enum class Mutation {
   kRetryNotHeld,
   kCatchUpSkipsIds,
   kRetryRunsInCut,
+  kDeletionSkippedInCut,
   kFinalEviction,
   kExpiredKeysCount,
   kCrashEndsUndo,

@@ -1,5 +1,6 @@
 """Tests the Redis port of real nodes: its keys, replication, notifications, access control and operation."""
 
+import itertools
 import re
 import socket
 import ssl
@@ -207,6 +208,21 @@ class TwoNodesTest(TwoPrimariesTest):
     def replicate(self, *commands):
         """Runs the commands at A, and waits until B has their writes."""
         self.assertEqual(self.a.pipeline(*commands, ("WAIT", 1, WAIT_MS))[-1], 1)
+
+    def test_del_of_an_absent_key_writes_only_while_the_peer_may_have_it(self):
+        def writes(command):
+            before = self.nodes[0].json("status")["tombstones"]
+            self.assertEqual(self.a.call(*command.split()), 0)
+            return self.nodes[0].json("status")["tombstones"] != before
+
+        keys = itertools.count()
+        wait_for("a DEL without a tombstone", lambda: not writes(f"DEL absent{next(keys)}"))
+        self.assertEqual(self.a.transaction("SET brief 1", "DEL brief", "EXISTS brief"), ["OK", 1, 0])
+        self.cut()
+        self.b.call("SET", "session", 1)
+        self.assertTrue(writes("DEL session"))
+        self.heal()
+        self.assertEqual(self.b.call("EXISTS", "session", "brief"), 0)
 
     def test_wait_counts_the_peers_that_have_the_last_write(self):
         self.replicate("SET k 1")

@@ -171,6 +171,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"losing-elements-vanish", {"oracle"}, kPair},
       {"overwritten-elements-vanish", {"oracle"}, kCluster, "element_written_before_its_sweep.plan"},
       {"retry-runs-in-cut", {"once"}, kPair},
+      {"deletion-skipped-in-cut", {"absent"}, kPair},
       {"claim-unnamed", {"linearizable"}, kWitness},
       {"claim-absent", {"linearizable"}, kWitness},
       {"read-wins-claim", {"linearizable"}, kWitness},

@@ -394,7 +394,8 @@ void Node::Propose(Request request) {
     const auto on_described = [this, id](const std::vector<kv::Operation>& operations) {
       env_.observer->OnDescribed(index_, id, operations);
     };
-    RunAsTransaction(*request.transaction, on_described, &request.proposal);
+    const auto on_skipped = [this](const std::string& key) { env_.observer->OnSkippedDeletion(index_, key); };
+    RunAsTransaction(*request.transaction, on_described, on_skipped, &request.proposal);
   }
   kv::RawNode::Write write = {std::move(request.proposal)};
   if (port_) write.route_version = port_->RouteVersionOf(request);

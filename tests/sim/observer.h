@@ -64,6 +64,8 @@ class Observer {
   virtual void OnProposed(NodeIndex, const kv::Proposal&, const kv::VersionVector&) {}
   // The present group runs the transaction of a proposal, which should have the effect of these operations.
   virtual void OnDescribed(NodeIndex, kv::ProposalId, const std::vector<kv::Operation>&) {}
+  // A transaction has deleted an absent key, and written no tombstone.
+  virtual void OnSkippedDeletion(NodeIndex, const std::string& key) {}
   // The present group merges a version into the node's table, which holds the version `held` of the key. The
   // node has written the version itself, or received it.
   virtual void OnMerge(NodeIndex, const std::string& /*key*/, const std::optional<Timestamp>& /*held*/,

@@ -42,6 +42,9 @@ class Observers : public Observer {
   void OnDescribed(NodeIndex node, kv::ProposalId id, const std::vector<kv::Operation>& operations) override {
     Tell(&Observer::OnDescribed, node, id, operations);
   }
+  void OnSkippedDeletion(NodeIndex node, const std::string& key) override {
+    Tell(&Observer::OnSkippedDeletion, node, key);
+  }
   void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                const kv::Version& version) override {
     Tell(&Observer::OnMerge, node, key, held, version);

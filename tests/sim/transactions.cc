@@ -228,9 +228,15 @@ kv::Proposal AsTransaction(kv::Proposal proposal) {
   return proposal;
 }
 
-void RunAsTransaction(const ClientOperation& planned, OnDescribed on_described, kv::Proposal* proposal) {
-  proposal->transact = [planned, on_described, first = proposal->operations.front().key,
+void RunAsTransaction(const ClientOperation& planned, OnDescribed on_described, OnSkipped on_skipped,
+                      kv::Proposal* proposal) {
+  proposal->transact = [planned, on_described, on_skipped, first = proposal->operations.front().key,
                         last = proposal->operations.back().key](kv::Transaction* transaction) {
+    if (planned.act == Act::kTake && transaction->IsAbsentEverywhere(first)) {
+      on_described({});
+      on_skipped(first);
+      return transaction->TakeOperations(kv::Limits().value_bytes_max);
+    }
     const std::vector<kv::Operation> operations = DescriptionOf(planned, first, last, transaction);
     on_described(operations);
     if (planned.act == Act::kRename && !operations.empty()) {

@@ -27,7 +27,10 @@ kv::Proposal AsTransaction(kv::Proposal proposal);
 // Lets the proposal run the client's operation, whose description depends on the data. The transaction passes
 // it to `on_described`. REQUIRES: IsTransaction(planned.act), and the proposal has an operation for each key.
 using OnDescribed = std::function<void(const std::vector<kv::Operation>&)>;
-void RunAsTransaction(const ClientOperation& planned, OnDescribed on_described, kv::Proposal* proposal);
+using OnSkipped =
+    std::function<void(const std::string& key)>;  // Gets the key of a deletion that writes nothing.
+void RunAsTransaction(const ClientOperation& planned, OnDescribed on_described, OnSkipped on_skipped,
+                      kv::Proposal* proposal);
 
 // Reads a key with all of its elements. Fails the transaction if their number differs from the size.
 model::Reading ReadWhole(const std::string& key, kv::Transaction* transaction);

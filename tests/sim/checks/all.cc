@@ -81,6 +81,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    OnlyUnconfirmedWritesAreUndone,  // undo
                    UnconfirmedWritesStay,           // sweep
                    RetriesRunOnce,                  // once
+                   SkippedDeletionsMissNothing,     // absent
                    OnlyTheLimitEvicts,              // evicts
                    NoRepairIsNeeded,                // repair
                    ReadersShareTheTime>(facts, findings);
@@ -92,7 +93,7 @@ std::vector<std::string> CheckNames() {
           "I17",        "fences", "replicas",     "watch",    "expiry",  "members",  "counters", "model",
           "conditions", "hybrid", "readiness",    "elements", "batches", "outputs",  "oracle",   "stable",
           "floors",     "causes", "linearizable", "durable",  "whole",   "complete", "undo",     "sweep",
-          "once",       "evicts", "repair",       "share",    "serves",  "steady",   "asks"};
+          "once",       "evicts", "repair",       "share",    "serves",  "steady",   "asks",     "absent"};
 }
 
 }  // namespace lamppost::sim

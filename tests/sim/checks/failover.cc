@@ -176,6 +176,17 @@ void UnconfirmedWritesStay::OnCommitted(NodeIndex node, const kv::Output&) {
   }
 }
 
+void SkippedDeletionsMissNothing::OnSkippedDeletion(NodeIndex node, const std::string& key) {
+  Compared();
+  if (!facts().changes().contains(key)) return;
+  const kv::VersionVector& known = facts().node(node).replica().version_vector();
+  for (const Write* write : facts().changes().at(key)) {
+    if (!write->acknowledged || write->gone || known.Covers(write->timestamp)) continue;
+    return Violated(absl::StrCat("node ", NodeId(node), " deletes ", key, " without a tombstone, but lacks ",
+                                 ToString(write->timestamp)));
+  }
+}
+
 void RetriesRunOnce::OnProposed(NodeIndex, const kv::Proposal& proposal, const kv::VersionVector&) {
   if (!facts().plan().IsPair() || proposal.request_id.empty()) return;
   const Named named = {kv::RequestTable::TagOf(proposal).fingerprint,

@@ -58,6 +58,14 @@ class UnconfirmedWritesStay : public Check {
   void CheckRemoval(NodeIndex node, const std::string& key, const Timestamp& version);
 };
 
+// A deletion goes without a tombstone only if no acknowledged write of its key can still arrive from the
+// peer.
+class SkippedDeletionsMissNothing : public Check {
+ public:
+  SkippedDeletionsMissNothing(const Facts* facts, Findings* findings) : Check("absent", facts, findings) {}
+  void OnSkippedDeletion(NodeIndex node, const std::string& key) override;
+};
+
 // A write that is retried at either node takes effect once, and each retry gets the first result. Without a
 // witness, that holds for increments and conditions also in a cut, until a disk loses writes.
 class RetriesRunOnce : public Check {

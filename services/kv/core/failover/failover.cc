@@ -682,13 +682,16 @@ Clearance Failover::clearance() const {
   return clearance;
 }
 
-// With a witness, only one of the two nodes keeps writes that the other lacks. Without one, a silent peer may
-// be cut off rather than dead. It may then have run the write, and will keep it. During the lease, it has no
-// claim.
-bool Failover::KnowsAllRequests(uint64_t now_ms) const {
-  if (witness_ || replica_->member_count() == 1) return true;
+// A silent peer may be cut off rather than dead, and take writes. During the lease, it has no claim.
+bool Failover::HasAllWrites(uint64_t now_ms) const {
+  if (replica_->member_count() == 1) return true;
   return primary() != nullptr && primary()->in_sync_set.HasWritesOfReplica() &&
          now_ms < clearance().lease_ends_ms;
+}
+
+// With a witness, only one of the two nodes keeps writes that the other lacks.
+bool Failover::KnowsAllRequests(uint64_t now_ms) const {
+  return witness_ || HasAllWrites(now_ms);
 }
 
 // Clients get errors if no timer will end their wait, or if an undo takes long. The groups of an undo are

@@ -91,6 +91,9 @@ class Failover {
   // route version.
   uint64_t position() const { return primary() == nullptr ? 0 : primary()->in_sync_set.position(); }
   Clearance clearance() const;
+  // Whether this node has every write that the pair has taken so far: it is the only member, or a primary
+  // with an in-sync replica.
+  bool HasAllWrites(uint64_t now_ms) const;
   // Whether a write whose request id this node does not know can have had no lasting effect at the peer.
   bool KnowsAllRequests(uint64_t now_ms) const;
   // The counter up to which this node's present writes survive a fail-over. UINT64_MAX unless it is the

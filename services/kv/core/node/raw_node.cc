@@ -152,6 +152,7 @@ void RawNode::Run(Write write) {
   if (write.proposal.is_undoable) ++undoable_writes_;
   if (write.proposal.may_have_run_elsewhere)
     write.proposal.may_have_run_elsewhere = failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
+  write.proposal.has_all_writes = write.proposal.transact && failover_ && failover_->HasAllWrites(NowMs());
   replica_->Propose(std::move(write.proposal));
   AnnounceKeyChanges();
 }

@@ -376,7 +376,8 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   }
   if (proposal.transact) {
     const auto list_names = [&] { return writer_.ListNamesFor(&proposal, LeastCounter()); };
-    const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count()};
+    const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count(),
+                                     proposal.has_all_writes};
     Transaction transaction(store_, data_.table(), group_.unix_ms, &writer);
     absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
     if (!operations.ok()) return operations.status();

@@ -49,7 +49,8 @@ struct Proposal {
   // condition or transaction. RawNode clears the mark if the node would know the id, or is in a cluster.
   bool may_have_run_elsewhere = false;
 
-  uint64_t counter = 0;  // Of the event, if its transaction has already needed it.
+  bool has_all_writes = false;  // RawNode sets it for `transact`; see Failover::HasAllWrites.
+  uint64_t counter = 0;         // Of the event, if its transaction has already needed it.
 
   bool ReadsKeys() const;
 };

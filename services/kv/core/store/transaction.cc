@@ -228,6 +228,14 @@ bool Transaction::Exists(const std::string& key) {
   return has_value.value_or(false);
 }
 
+bool Transaction::IsAbsentEverywhere(const std::string& key) {
+  if (writer_ == nullptr || !writer_->has_all_writes || !status_.ok() || !CheckKey(key).ok()) return false;
+  if (const auto it = keys_.find(key); it != keys_.end() && it->second.IsWritten()) return false;
+  RecordKey(key);
+  const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(key);
+  return held.ok() && *held == *table_->TombstoneOf(key);
+}
+
 KeyCounts Transaction::CountKeys(size_t visits_max) {
   RecordAllKeys();
   NoteProgress(kStepsForALookup + keys_.size());

@@ -66,6 +66,7 @@ class Transaction {
     // from those of all others.
     size_t rank = 0;
     size_t member_count = 1;
+    bool has_all_writes = false;  // No other node has a write that this one lacks.
   };
 
   // table: the staged changes on top of the store; null for a transaction that only reads committed data. The
@@ -119,6 +120,9 @@ class Transaction {
   ListNames* list_names();
   // As Find, without keeping the value.
   bool Exists(const std::string& key);
+  // Whether no node can have a value for the key, so that its deletion needs no tombstone. An expired value
+  // and an empty collection count as values.
+  bool IsAbsentEverywhere(const std::string& key);
   // Whether the key's value before this transaction has expired after this time. REQUIRES: there is a table.
   bool HasExpiredSince(const std::string& key, uint64_t unix_ms);
   using Visit = absl::FunctionRef<bool(absl::string_view key, Value::Kind kind, uint64_t expires_unix_ms)>;

@@ -25,8 +25,9 @@ void Del(const Call& call) {
   int64_t deleted = 0;
   for (size_t i = 1; i < call.request.size(); ++i) {
     const std::string key = call.Key(i);
-    if (call.transaction.Exists(key)) ++deleted;
-    call.transaction.Delete(key);
+    const bool exists = call.transaction.Exists(key);
+    if (exists) ++deleted;
+    if (exists || !call.transaction.IsAbsentEverywhere(key)) call.transaction.Delete(key);
   }
   call.reply.Integer(deleted);
 }
