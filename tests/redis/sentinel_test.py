@@ -200,6 +200,7 @@ class FailoverTest(ServerTest):
             wait_for("A to stop waiting", lambda: asker.call(*ASK) != NULL_ARRAY)
             self.assert_error(asker.call(*ASK), "IDONTKNOW")
             self.assertEqual(asker.call("SENTINEL", "MASTERS"), [])
+            self.assertEqual([host for host, *_ in other_sentinels(asker)], [b.host, a.host])
             for reply in self.sentinel(a).pipeline("HELLO 3", "AUTH x", "PING", "SENTINEL MASTER shop"):
                 self.assert_error(reply, "LOADING")
         self.await_switch(at_a, a, b)

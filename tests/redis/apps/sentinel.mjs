@@ -11,8 +11,9 @@ const client = library === "ioredis"
   : createSentinel({ name, sentinelRootNodes: sentinels, nodeClientOptions: { password } });
 const report = (error) => console.error(`${library}: ${error.message}`);
 client.on("error", report);
+console.log = console.error; // node-redis prints some errors.
 if (library !== "ioredis") await client.connect();
 for (;;) {
-  await client.incr(COUNTER).then((count) => console.log(`${count}`), report);
+  await client.incr(COUNTER).then((count) => process.stdout.write(`${count}\n`), report);
   await setTimeout(100);
 }

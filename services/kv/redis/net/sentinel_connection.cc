@@ -33,11 +33,12 @@ SentinelSession::View ViewFor(Port* port, const std::string& reached_host) {
   const PairAddresses known =
       hub.statistics.members > 1 ? port->sentinel_watch()->addresses() : PairAddresses();
   const Address reached = {.host = reached_host, .port = hub.statistics.tcp_port};
-  return {
-      .master = port->sentinel_watch()->master(),
-      .own_redis = hub.options.sentinel->announced.value_or(for_client(known.own_redis).value_or(reached)),
-      .peer_redis = for_client(known.peer_redis),
-      .peer_sentinel = for_client(known.peer_sentinel)};
+  const Address own = hub.options.sentinel->announced.value_or(for_client(known.own_redis).value_or(reached));
+  return {.master = port->sentinel_watch()->master(),
+          .own_redis = own,
+          .own_sentinel = {.host = own.host, .port = hub.options.sentinel->port},
+          .peer_redis = for_client(known.peer_redis),
+          .peer_sentinel = for_client(known.peer_sentinel)};
 }
 
 class SentinelConnection final : public Channel {

@@ -20,13 +20,20 @@ void ReplyWords(std::initializer_list<absl::string_view> words, Reply* reply) {
   for (const absl::string_view word : words) reply->Bulk(word);
 }
 
-void ListSentinels(const std::optional<Address>& other, Reply* reply) {
-  reply->Array(other ? 1 : 0);
-  if (!other) return;
-  reply->Map(5);
-  ReplyWords({"name", other->HostPort(), "ip", other->host, "port", absl::StrCat(other->port), "runid", "",
-              "flags", "sentinel"},
-             reply);
+// Predis uses up the entries of this list on its way to the other node. So a node that sends its clients away
+// adds itself at the end, or Predis would have no sentinel left for the next fail-over.
+void ListSentinels(const SentinelSession::View& view, Reply* reply) {
+  std::vector<Address> sentinels;
+  if (view.peer_sentinel) sentinels.push_back(*view.peer_sentinel);
+  if (view.peer_sentinel && view.master == SentinelSession::Master::kUnknown)
+    sentinels.push_back(view.own_sentinel);
+  reply->Array(sentinels.size());
+  for (const Address& each : sentinels) {
+    reply->Map(5);
+    ReplyWords({"name", each.HostPort(), "ip", each.host, "port", absl::StrCat(each.port), "runid", "",
+                "flags", "sentinel"},
+               reply);
+  }
 }
 
 // After the error IDONTKNOW, Predis turns to the next sentinel, and forgets this one. After a null, it asks
@@ -118,7 +125,7 @@ void SentinelSession::AnswerQuestion(const Request& request, const View& view, R
     return;
   }
   if (question.Is("replicas", 3) || question.Is("slaves", 3)) return reply->Array(0);
-  if (question.Is("sentinels", 3)) return ListSentinels(view.peer_sentinel, reply);
+  if (question.Is("sentinels", 3)) return ListSentinels(view, reply);
   if (question.Is("failover", 3))
     return reply->Error("ERR the Sentinel port changes nothing; use lamppost hand-over");
   const bool wants_address = question.Is("get-master-addr-by-name", 3);

@@ -45,6 +45,7 @@ class SentinelSession {
   struct View {
     Master master = Master::kAwaited;
     Address own_redis;
+    Address own_sentinel;
     std::optional<Address> peer_redis;
     std::optional<Address> peer_sentinel;
 
