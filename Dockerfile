@@ -1,4 +1,4 @@
-# The container image of Lamppost (docs/docker.md):  docker build --tag lamppost .
+# The container image of Lamppost (docs/pair/docker.md):  docker build --tag lamppost .
 
 # Compiles the sources with Debian's libraries. ./run image replaces this stage with the files of the Debian package.
 #   /image/usr       the programs and their documentation
@@ -16,7 +16,7 @@ RUN --mount=type=cache,id=lamppost,target=/root/.cache/lamppost \
     LAMPPOST_BAZEL_STARTUP=--batch bash run build && rm -rf /root/.cache/bazel
 RUN install -D --strip -t /image/usr/bin dist/* \
     && install -D -t /image/usr/share/doc/lamppost LICENSE *.md \
-    && install -D -t /image/usr/share/doc/lamppost/docs docs/*.md docs/*.png docs/*.svg \
+    && find docs -type f ! -name BUILD.bazel -exec install -D {} /image/usr/share/doc/lamppost/{} \; \
     && find proto -name '*.proto' -exec install -D {} /image/usr/share/lamppost/{} \; \
     && find /image/usr/share -type f -exec chmod 644 {} + \
     && objdump -p dist/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs dpkg --search >owners \

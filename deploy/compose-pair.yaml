@@ -1,4 +1,4 @@
-# Two nodes that act as one Redis, and their witness, with TLS and a password (docs/docker.md).
+# Two nodes that act as one Redis, and their witness, with TLS and a password (docs/pair/docker.md).
 #
 #   docker compose -f deploy/compose-pair.yaml up --build --wait
 #

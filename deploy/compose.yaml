@@ -1,9 +1,9 @@
-# The two labs: three nodes, a function server and the console (docs/docker.md). Only this machine can reach them.
+# The two labs: three nodes, a function server and the console (docs/pair/docker.md). Only this machine can reach them.
 #
 #   docker compose -f deploy/compose.yaml up --build
 #   docker compose -f deploy/compose.yaml exec lab bash
 #
-# All services share the network of the service lab, so the commands of docs/lab.md work there as they are.
+# All services share the network of the service lab, so the commands of docs/labs/lab.md work there as they are.
 name: lamppost-labs
 
 x-service: &service

@@ -70,7 +70,7 @@ export class Backend {
       line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
     if (isWrite(verb)) this.traps.delete(id);
     const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
-    if (reason) throw new Error(`The node has rejected the write: ${reason}. docs/api.md explains this reason.`);
+    if (reason) throw new Error(`The node has rejected the write: ${reason}. See docs/reference/api.md.`);
     return undefined;
   }
 

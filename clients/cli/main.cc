@@ -1,4 +1,4 @@
-// The lamppost command, documented in docs/cli.md.
+// The lamppost command, documented in docs/reference/cli.md.
 #include <poll.h>
 #include <unistd.h>
 

@@ -74,7 +74,7 @@ export class Backend {
     return { lessons: await (await fetch('lessons.txt')).text(), allowsFaults };
   }
 
-  // Runs a command, such as ['put', 'A', 'x', '1']; docs/teaching.md lists them. * stands for all other nodes.
+  // Runs a command, such as ['put', 'A', 'x', '1']; docs/labs/teaching.md lists them. * stands for all other nodes.
   // ['resolve-all', 'A', 'user/'] keeps the present values of all keys with a prefix.
   // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
   async run(command) {

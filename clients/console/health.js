@@ -1,4 +1,4 @@
-// Describes the health of single members and of the witness, with the four words of docs/operations.md#health. The
+// Describes the health of single members and of the witness, with the four words of docs/reference/health.md. The
 // verdict on the whole cluster comes from `lamppost console`. No side effects; state.js describes the state.
 import { answering, enumWord, listOf, peerOf } from './state.js';
 

@@ -1,4 +1,4 @@
-// Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. docs/teaching.md
+// Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. docs/labs/teaching.md
 // describes the format.
 import { button, byId, hint, make, remembered, row, show } from './elements.js';
 import {

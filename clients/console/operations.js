@@ -1,5 +1,5 @@
-// The table of further numbers at the end of the overview. Each row names its metric of docs/metrics.md. A value beyond the
-// threshold of an alert in deploy/prometheus/alerts.yaml names that alert.
+// The table of further numbers at the end of the overview. Each row names its metric of docs/reference/metrics.md. A
+// value beyond the threshold of an alert in deploy/prometheus/alerts.yaml names that alert.
 import { chip, hint, make, table } from './elements.js';
 import { bytesOf, clockOffsetMsOf, durationOf, enumWord, numberOf } from './state.js';
 

@@ -4,7 +4,8 @@
 // has a `verdict`, as `lamppost health -o json` prints it.
 // A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has
 // no value.
-// A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of docs/api.md.
+// A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of
+// docs/reference/api.md.
 
 // Returns a command with its verb as one element: ['map', 'put', 'A', …] becomes ['map put', 'A', …].
 export const withWholeVerb = (words) =>

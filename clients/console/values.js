@@ -1,4 +1,5 @@
-// Turns values into text for reading and for editing, and back. Values have the JSON form of docs/api.md. No side effects.
+// Turns values into text for reading and for editing, and back. Values have the JSON form of docs/reference/api.md. No
+// side effects.
 import { enumWord } from './state.js';
 
 const TOKENS = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;

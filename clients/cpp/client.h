@@ -40,7 +40,7 @@
 namespace lamppost::client {
 
 // A client's session: a version vector that keeps its reads from going back in time on any node
-// (docs/protocol.md, Sessions).
+// (docs/internals/protocol.md, Sessions).
 //
 // A client sends its session with each call and merges the session of each answer. Several clients can share
 // one. Thread-safe.

@@ -1,6 +1,6 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  Lamppost: two or three nodes of the store, and optionally a function server. docs/ec2.md explains how to use it.
+  Lamppost: two or three nodes of the store, and optionally a function server. docs/pair/ec2.md explains how to use it.
 
 Metadata:
   cfn-lint:
@@ -116,7 +116,7 @@ Parameters:
     Default: /aws/service/canonical/ubuntu/server/22.04/stable/current/amd64/hvm/ebs-gp2/ami-id
   InstanceType:
     Type: String
-    Description: The instance type; 2 GiB of memory are enough to begin with, see docs/operations.md
+    Description: The instance type; 2 GiB of memory are enough to begin with, see docs/reference/resources.md
     Default: t3.small
   DataGiB:
     Type: Number
@@ -363,7 +363,7 @@ Resources:
       Description: functions
 
   # Separate network interfaces give the nodes addresses that are known before the instances exist. A replaced
-  # instance keeps its address. The labs have the addresses that docs/lab.md uses.
+  # instance keeps its address. The labs have the addresses that docs/labs/lab.md uses.
   InterfaceA:
     Type: AWS::EC2::NetworkInterface
     Properties:

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to install, secure and scale a cluster.
+# docs/pair/kubernetes.md explains how to install, secure and scale a cluster.
 
 # False: the chart creates nothing. For the `condition` of a dependency.
 enabled: true
@@ -14,7 +14,7 @@ image:
   pullSecrets: []  # The names of Secrets for a private registry.
 
 # pair: one or two nodes, whose primary serves all clients. cluster: any number of nodes, without a leader or a Redis
-# port. The data keeps its shape, so an upgrade cannot change this. See docs/failover.md.
+# port. The data keeps its shape, so an upgrade cannot change this. See docs/reference/failover.md.
 shape: pair
 
 # The number of nodes. Each node stores all data. More than two need shape=cluster.

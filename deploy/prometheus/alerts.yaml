@@ -1,5 +1,5 @@
-# Alert rules for Lamppost. docs/operations.md explains each alert and what to do; docs/metrics.md lists the
-# metrics. The rules expect the job names of prometheus.yaml.
+# Alert rules for Lamppost. Each runbook is a section below /usr/share/doc/lamppost that says what to do.
+# docs/reference/metrics.md lists the metrics. The rules expect the job names of prometheus.yaml.
 groups:
   - name: lamppost
     rules:
@@ -10,6 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} at {{ $labels.instance }} does not respond"
+          runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostDriverStuck
         expr: lamppost_driver_up == 0
         for: 1m
@@ -17,6 +18,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} responds, but its driver thread does not"
+          runbook: docs/pair/troubleshooting.md#a-node-is-slow
       - alert: LamppostNotServing
         expr: lamppost_kv_state{state="serving"} == 0
         for: 15m
@@ -24,6 +26,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is not in the state serving, and fails its health check"
+          runbook: docs/pair/troubleshooting.md#a-node-is-behind
       - alert: LamppostWritesRefused
         expr: lamppost_kv_writes_refused == 1
         for: 1m
@@ -31,6 +34,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} rejects writes: {{ $labels.reason }}"
+          runbook: docs/pair/troubleshooting.md#a-disk-is-full
       - alert: LamppostPeerUnreachable
         expr: lamppost_kv_peer_health{health="unreachable"} == 1
         for: 2m
@@ -38,12 +42,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is unreachable from {{ $labels.instance }}"
+          runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostPeerGivenUp
         expr: lamppost_kv_peer_given_up == 1
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has stopped waiting for {{ $labels.peer }}, because its disk ran short"
+          runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostPeerBehind
         expr: lamppost_kv_peer_lag_seconds > 60
         for: 5m
@@ -51,6 +57,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
+          runbook: docs/pair/troubleshooting.md#a-node-is-behind
       - alert: LamppostNoInSyncReplica
         expr: >-
           lamppost_kv_pair_primary == 1
@@ -61,6 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: "the primary {{ $labels.instance }} has no in-sync replica, so only it has its new writes"
+          runbook: docs/pair/troubleshooting.md#a-node-is-behind
       - alert: LamppostUnprotected
         expr: lamppost_kv_pair_witness == 1 and on (job, instance) lamppost_kv_pair_witness_protected == 0
         for: 2m
@@ -68,24 +76,28 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has a witness, but the loss of a node could stop the service"
+          runbook: docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair
       - alert: LamppostPrimariesMet
         expr: increase(lamppost_kv_pair_primaries_met_total[1h]) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has met another primary after a cut, and their writes have merged"
+          runbook: docs/pair/troubleshooting.md#the-link-is-cut
       - alert: LamppostCommandsAtLimit
         expr: increase(lamppost_kv_redis_limit_failures_total[10m]) > 0
         labels:
           severity: warning
         annotations:
           summary: "Redis commands at {{ $labels.instance }} have failed at the limit of {{ $labels.option }}"
+          runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostClientsRefused
         expr: increase(lamppost_kv_redis_refused_total[10m]) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has refused Redis clients, because it has too many"
+          runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostClocksDiffer
         expr: abs(lamppost_kv_peer_clock_offset_seconds) > 1
         for: 5m
@@ -93,6 +105,7 @@ groups:
           severity: warning
         annotations:
           summary: "the wall clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
+          runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - alert: LamppostClockAhead
         # A lead that a client has caused ends within a minute.
         expr: max_over_time(lamppost_kv_clock_lead_seconds[5m]) > 1
@@ -100,6 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: "the hybrid clock of {{ $labels.instance }} has led its wall clock by {{ $value | humanizeDuration }}"
+          runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - alert: LamppostStabilityBlocked
         expr: lamppost_kv_stable_blocked_by > 0 and on (job, instance) lamppost_kv_stable_lag_seconds > 3600
         for: 10m
@@ -107,6 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} keeps {{ $labels.instance }} from collecting tombstones"
+          runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostPeersDiverged
         expr: lamppost_kv_divergent_buckets > 0
         for: 10m
@@ -114,12 +129,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} and {{ $labels.peer }} have diverged: the same writes, but different data"
+          runbook: docs/pair/troubleshooting.md#a-store-is-damaged
       - alert: LamppostStoreDamaged
         expr: lamppost_kv_damaged_stores > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has a damaged store, whose writes may need lamppost rescue"
+          runbook: docs/pair/troubleshooting.md#a-store-is-damaged
       - alert: LamppostBackupMissing
         expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600 or lamppost_kv_last_backup_failed == 1
         for: 1h
@@ -127,12 +144,14 @@ groups:
           severity: warning
         annotations:
           summary: "the daily backup of {{ $labels.instance }} has failed or has not run"
+          runbook: docs/pair/troubleshooting.md#a-backup-is-late
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:
           severity: warning
         annotations:
           summary: "{{ $value | humanize }} concurrent writes at {{ $labels.instance }} within an hour"
+          runbook: docs/pair/troubleshooting.md#the-link-is-cut
       - alert: LamppostDiskNearlyFull
         expr: lamppost_kv_disk_free_bytes < 4 * lamppost_kv_disk_reserve_bytes + 5e8
         for: 5m
@@ -140,6 +159,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
+          runbook: docs/pair/troubleshooting.md#a-disk-is-full
       - alert: LamppostFsyncSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_flush_seconds_bucket[5m]))) > 0.25
         for: 10m
@@ -147,6 +167,7 @@ groups:
           severity: warning
         annotations:
           summary: "the disk of {{ $labels.instance }} is slow: 1 % of its fsyncs take {{ $value | humanizeDuration }} or more"
+          runbook: docs/pair/troubleshooting.md#a-node-is-slow
       - alert: LamppostMemoryNearLimit
         expr: process_resident_memory_bytes{job=~"lamppost-.*"} / lamppost_memory_limit_bytes > 0.9
         for: 5m
@@ -154,6 +175,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostCertificateEnds
         expr: lamppost_tls_certificate_not_after_seconds - time() < 604800 and lamppost_tls_certificate_not_after_seconds > 0
         for: 5m
@@ -161,6 +183,7 @@ groups:
           severity: warning
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/pair/troubleshooting.md#a-client-is-refused
       - alert: LamppostErrorRate
         expr: >-
           sum by (job, instance) (rate(lamppost_requests_total{code=~"UNKNOWN|DEADLINE_EXCEEDED|RESOURCE_EXHAUSTED|INTERNAL|UNAVAILABLE|DATA_LOSS"}[5m]))
@@ -170,12 +193,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
+          runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostUnknownOutcomes
         expr: increase(lamppost_rpc_outcomes_total{outcome="unknown"}[15m]) > 0
         labels:
           severity: warning
         annotations:
           summary: "calls of {{ $labels.function }} at {{ $labels.instance }} have an unknown outcome"
+          runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
       - alert: LamppostRequestStoreDown
         expr: lamppost_rpc_store_up == 0
         for: 1m
@@ -183,6 +208,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} cannot reach its request store and rejects all calls"
+          runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
       - alert: LamppostRecordsNearlyFull
         expr: lamppost_rpc_records / lamppost_rpc_records_max > 0.9 or lamppost_rpc_marks / lamppost_rpc_marks_max > 0.9
         for: 10m
@@ -190,3 +216,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its record limit"
+          runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem

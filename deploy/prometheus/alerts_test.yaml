@@ -14,7 +14,9 @@ tests:
         alertname: LamppostDown
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "lamppost-kv at a:1 does not respond"}
+            exp_annotations:
+              summary: "lamppost-kv at a:1 does not respond"
+              runbook: docs/pair/troubleshooting.md#a-node-is-down
   - name: LamppostDown stays quiet
     interval: 1m
     input_series:
@@ -30,7 +32,9 @@ tests:
         alertname: LamppostDriverStuck
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 responds, but its driver thread does not"}
+            exp_annotations:
+              summary: "a:1 responds, but its driver thread does not"
+              runbook: docs/pair/troubleshooting.md#a-node-is-slow
   - name: LamppostDriverStuck stays quiet
     interval: 1m
     input_series:
@@ -46,7 +50,9 @@ tests:
         alertname: LamppostNotServing
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", state: serving}
-            exp_annotations: {summary: "a:1 is not in the state serving, and fails its health check"}
+            exp_annotations:
+              summary: "a:1 is not in the state serving, and fails its health check"
+              runbook: docs/pair/troubleshooting.md#a-node-is-behind
   - name: LamppostNotServing stays quiet
     interval: 1m
     input_series:
@@ -62,7 +68,9 @@ tests:
         alertname: LamppostWritesRefused
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1", reason: DISK_FULL}
-            exp_annotations: {summary: "a:1 rejects writes: DISK_FULL"}
+            exp_annotations:
+              summary: "a:1 rejects writes: DISK_FULL"
+              runbook: docs/pair/troubleshooting.md#a-disk-is-full
   - name: LamppostWritesRefused stays quiet
     interval: 1m
     input_series:
@@ -78,7 +86,9 @@ tests:
         alertname: LamppostPeerUnreachable
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C, health: unreachable}
-            exp_annotations: {summary: "C is unreachable from a:1"}
+            exp_annotations:
+              summary: "C is unreachable from a:1"
+              runbook: docs/pair/troubleshooting.md#a-node-is-down
   - name: LamppostPeerUnreachable stays quiet
     interval: 1m
     input_series:
@@ -95,7 +105,9 @@ tests:
         alertname: LamppostPeerBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
-            exp_annotations: {summary: "C is 5m 0s behind a:1"}
+            exp_annotations:
+              summary: "C is 5m 0s behind a:1"
+              runbook: docs/pair/troubleshooting.md#a-node-is-behind
   - name: LamppostPeerBehind stays quiet
     interval: 1m
     input_series:
@@ -116,7 +128,9 @@ tests:
         alertname: LamppostNoInSyncReplica
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the primary a:1 has no in-sync replica, so only it has its new writes"}
+            exp_annotations:
+              summary: "the primary a:1 has no in-sync replica, so only it has its new writes"
+              runbook: docs/pair/troubleshooting.md#a-node-is-behind
   - name: LamppostNoInSyncReplica stays quiet
     interval: 1m
     input_series:
@@ -138,7 +152,9 @@ tests:
         alertname: LamppostUnprotected
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has a witness, but the loss of a node could stop the service"}
+            exp_annotations:
+              summary: "a:1 has a witness, but the loss of a node could stop the service"
+              runbook: docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair
   - name: LamppostUnprotected stays quiet
     interval: 1m
     input_series:
@@ -157,7 +173,9 @@ tests:
         alertname: LamppostPrimariesMet
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has met another primary after a cut, and their writes have merged"}
+            exp_annotations:
+              summary: "a:1 has met another primary after a cut, and their writes have merged"
+              runbook: docs/pair/troubleshooting.md#the-link-is-cut
   - name: LamppostPrimariesMet stays quiet
     interval: 1m
     input_series:
@@ -174,7 +192,9 @@ tests:
         alertname: LamppostCommandsAtLimit
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", option: "--memory-bytes-max"}
-            exp_annotations: {summary: "Redis commands at a:1 have failed at the limit of --memory-bytes-max"}
+            exp_annotations:
+              summary: "Redis commands at a:1 have failed at the limit of --memory-bytes-max"
+              runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostCommandsAtLimit stays quiet
     interval: 1m
     input_series:
@@ -191,7 +211,9 @@ tests:
         alertname: LamppostClientsRefused
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has refused Redis clients, because it has too many"}
+            exp_annotations:
+              summary: "a:1 has refused Redis clients, because it has too many"
+              runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostClientsRefused stays quiet
     interval: 1m
     input_series:
@@ -207,7 +229,9 @@ tests:
         alertname: LamppostClocksDiffer
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
-            exp_annotations: {summary: "the wall clocks of a:1 and C differ by 1m 30s"}
+            exp_annotations:
+              summary: "the wall clocks of a:1 and C differ by 1m 30s"
+              runbook: docs/pair/troubleshooting.md#the-clocks-differ
   - name: LamppostClocksDiffer stays quiet
     interval: 1m
     input_series:
@@ -223,7 +247,9 @@ tests:
         alertname: LamppostClockAhead
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the hybrid clock of a:1 has led its wall clock by 45s"}
+            exp_annotations:
+              summary: "the hybrid clock of a:1 has led its wall clock by 45s"
+              runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - {eval_time: 10m, alertname: LamppostClockAhead, exp_alerts: []}
   - name: LamppostPeerGivenUp fires at once, and ends when the peer returns
     interval: 1m
@@ -235,7 +261,9 @@ tests:
         alertname: LamppostPeerGivenUp
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: B}
-            exp_annotations: {summary: "a:1 has stopped waiting for B, because its disk ran short"}
+            exp_annotations:
+              summary: "a:1 has stopped waiting for B, because its disk ran short"
+              runbook: docs/pair/troubleshooting.md#a-node-is-down
       - {eval_time: 5m, alertname: LamppostPeerGivenUp, exp_alerts: []}
   - name: LamppostStabilityBlocked fires
     interval: 1m
@@ -247,7 +275,9 @@ tests:
         alertname: LamppostStabilityBlocked
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", node: C}
-            exp_annotations: {summary: "C keeps a:1 from collecting tombstones"}
+            exp_annotations:
+              summary: "C keeps a:1 from collecting tombstones"
+              runbook: docs/pair/troubleshooting.md#a-node-is-down
   - name: LamppostStabilityBlocked stays quiet
     interval: 1m
     input_series:
@@ -264,7 +294,9 @@ tests:
         alertname: LamppostPeersDiverged
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
-            exp_annotations: {summary: "a:1 and C have diverged: the same writes, but different data"}
+            exp_annotations:
+              summary: "a:1 and C have diverged: the same writes, but different data"
+              runbook: docs/pair/troubleshooting.md#a-store-is-damaged
   - name: LamppostPeersDiverged stays quiet
     interval: 1m
     input_series:
@@ -280,7 +312,9 @@ tests:
         alertname: LamppostStoreDamaged
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has a damaged store, whose writes may need lamppost rescue"}
+            exp_annotations:
+              summary: "a:1 has a damaged store, whose writes may need lamppost rescue"
+              runbook: docs/pair/troubleshooting.md#a-store-is-damaged
   - name: LamppostStoreDamaged stays quiet
     interval: 1m
     input_series:
@@ -299,9 +333,13 @@ tests:
         alertname: LamppostBackupMissing
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the daily backup of a:1 has failed or has not run"}
+            exp_annotations:
+              summary: "the daily backup of a:1 has failed or has not run"
+              runbook: docs/pair/troubleshooting.md#a-backup-is-late
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "b:1"}
-            exp_annotations: {summary: "the daily backup of b:1 has failed or has not run"}
+            exp_annotations:
+              summary: "the daily backup of b:1 has failed or has not run"
+              runbook: docs/pair/troubleshooting.md#a-backup-is-late
   - name: LamppostBackupMissing fires if a new backup has not left the host
     interval: 5m
     input_series:
@@ -312,7 +350,9 @@ tests:
         alertname: LamppostBackupMissing
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the daily backup of a:1 has failed or has not run"}
+            exp_annotations:
+              summary: "the daily backup of a:1 has failed or has not run"
+              runbook: docs/pair/troubleshooting.md#a-backup-is-late
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:
@@ -322,7 +362,9 @@ tests:
         alertname: LamppostConflictsRising
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "240 concurrent writes at a:1 within an hour"}
+            exp_annotations:
+              summary: "240 concurrent writes at a:1 within an hour"
+              runbook: docs/pair/troubleshooting.md#the-link-is-cut
   - name: LamppostConflictsRising stays quiet
     interval: 1m
     input_series:
@@ -339,7 +381,9 @@ tests:
         alertname: LamppostDiskNearlyFull
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 has 256MiB of free disk space"}
+            exp_annotations:
+              summary: "a:1 has 256MiB of free disk space"
+              runbook: docs/pair/troubleshooting.md#a-disk-is-full
   - name: LamppostDiskNearlyFull stays quiet
     interval: 1m
     input_series:
@@ -358,7 +402,9 @@ tests:
         alertname: LamppostFsyncSlow
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the disk of a:1 is slow: 1 % of its fsyncs take 497.5ms or more"}
+            exp_annotations:
+              summary: "the disk of a:1 is slow: 1 % of its fsyncs take 497.5ms or more"
+              runbook: docs/pair/troubleshooting.md#a-node-is-slow
   - name: LamppostFsyncSlow stays quiet
     interval: 1m
     input_series:
@@ -376,7 +422,9 @@ tests:
         alertname: LamppostMemoryNearLimit
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "a:1 uses 95% of its memory limit"}
+            exp_annotations:
+              summary: "a:1 uses 95% of its memory limit"
+              runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostMemoryNearLimit stays quiet
     interval: 1m
     input_series:
@@ -393,7 +441,9 @@ tests:
         alertname: LamppostCertificateEnds
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "the certificate of a:1 expires in 6d 23h 50m 0s"}
+            exp_annotations:
+              summary: "the certificate of a:1 expires in 6d 23h 50m 0s"
+              runbook: docs/pair/troubleshooting.md#a-client-is-refused
   - name: LamppostCertificateEnds stays quiet, without TLS too
     interval: 1m
     input_series:
@@ -411,7 +461,9 @@ tests:
         alertname: LamppostErrorRate
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
-            exp_annotations: {summary: "10% of the requests to a:1 fail"}
+            exp_annotations:
+              summary: "10% of the requests to a:1 fail"
+              runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostErrorRate stays quiet
     interval: 1m
     input_series:
@@ -428,7 +480,9 @@ tests:
         alertname: LamppostUnknownOutcomes
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-rpc, instance: "r:1", function: add, outcome: unknown}
-            exp_annotations: {summary: "calls of add at r:1 have an unknown outcome"}
+            exp_annotations:
+              summary: "calls of add at r:1 have an unknown outcome"
+              runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
   - name: LamppostUnknownOutcomes stays quiet
     interval: 1m
     input_series:
@@ -445,7 +499,9 @@ tests:
         alertname: LamppostRequestStoreDown
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-rpc, instance: "r:1"}
-            exp_annotations: {summary: "r:1 cannot reach its request store and rejects all calls"}
+            exp_annotations:
+              summary: "r:1 cannot reach its request store and rejects all calls"
+              runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
   - name: LamppostRequestStoreDown stays quiet
     interval: 1m
     input_series:
@@ -462,7 +518,9 @@ tests:
         alertname: LamppostRecordsNearlyFull
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-rpc, instance: "r:1"}
-            exp_annotations: {summary: "r:1 uses 95% of its record limit"}
+            exp_annotations:
+              summary: "r:1 uses 95% of its record limit"
+              runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
   - name: LamppostRecordsNearlyFull stays quiet
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 // The machine-readable reasons of errors (error.h). Programs outside this repository compare them, so a
-// reason never changes after a release. docs/api.md explains those that servers return.
+// reason never changes after a release. docs/reference/api.md explains those that servers return.
 //
 // Tests spell reasons as literals, so that they notice a change.
 #ifndef LAMPPOST_SERVICES_COMMON_REASONS_H_

@@ -1,5 +1,5 @@
 // Building blocks of the on-disk records: LEB128 varints, big-endian integers (which sort as numbers) and
-// length-prefixed strings. docs/on-disk-format.md describes the records.
+// length-prefixed strings. docs/internals/on-disk-format.md describes the records.
 #ifndef LAMPPOST_SERVICES_STORAGE_CODING_H_
 #define LAMPPOST_SERVICES_STORAGE_CODING_H_
 

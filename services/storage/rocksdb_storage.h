@@ -1,7 +1,7 @@
 // Storage in RocksDB, on disk.
 //
 // Uses one column family. A key consists of the letter of its space and the key itself
-// (docs/on-disk-format.md).
+// (docs/internals/on-disk-format.md).
 #ifndef LAMPPOST_SERVICES_STORAGE_ROCKSDB_STORAGE_H_
 #define LAMPPOST_SERVICES_STORAGE_ROCKSDB_STORAGE_H_
 

@@ -24,7 +24,7 @@ namespace lamppost::kv {
 // Reads are thread-safe.
 
 // The spaces of the store. Each is ordered bytewise by key. The letters are part of the on-disk format
-// (docs/on-disk-format.md).
+// (docs/internals/on-disk-format.md).
 enum class Space : char {
   kMeta = 'm',        // Format version, identity and state of the node.
   kData = 'd',        // key -> version.

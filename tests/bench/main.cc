@@ -1,4 +1,5 @@
-// bench: measures lamppost-kv on this machine. docs/benchmarks.md explains the measurements and the output.
+// bench: measures lamppost-kv on this machine. docs/reference/benchmarks.md explains the measurements and the
+// output.
 #include <filesystem>
 #include <fstream>
 #include <iostream>

@@ -1,4 +1,4 @@
-"""The Helm chart and the commands of docs/kubernetes.md. ./run chart runs these tests."""
+"""The Helm chart and the commands of docs/pair/kubernetes.md. ./run chart runs these tests."""
 
 import json
 import os
@@ -54,8 +54,8 @@ def setUpModule():
 
 
 def documented(section):
-    """Returns the sh blocks of a section of docs/kubernetes.md."""
-    with open(f"{TOP}/docs/kubernetes.md", encoding="utf-8") as file:
+    """Returns the sh blocks of a section of docs/pair/kubernetes.md."""
+    with open(f"{TOP}/docs/pair/kubernetes.md", encoding="utf-8") as file:
         text = re.search(rf"(?ms)^## {section}\n(.*?)(?=^## |\Z)", file.read())[1]
     return re.findall(r"(?ms)^```sh\n(.*?)^```", text)
 

@@ -1,6 +1,6 @@
 """Evaluates the CloudFormation template, and runs the user data of its instances on test hosts.
 
-Also runs the commands of docs/lab.md for instances made by hand.
+Also runs the commands of docs/labs/lab.md for instances made by hand.
 """
 
 import base64
@@ -135,9 +135,9 @@ class Stack:
 
 
 def documented_stack(section):
-    """Returns the stack that a section of docs/ec2.md deploys."""
+    """Returns the stack that a section of docs/pair/ec2.md deploys."""
     tools = f"aws() {{ printf '%s\\n' \"$@\"; }}; curl() {{ echo {READER}; }}; sha256sum() {{ :; }}\n"
-    (deployment,) = [block for block in blocks_of("ec2", section) if "cloudformation deploy" in block]
+    (deployment,) = [block for block in blocks_of("pair/ec2", section) if "cloudformation deploy" in block]
     words = subprocess.check_output(["bash", "-ec", tools + deployment], text=True)
     return Stack(**dict(re.findall(r"(?m)^(\w+)=(.*)", words)))
 
@@ -278,8 +278,8 @@ class HostsTestCase(unittest.TestCase):
         return laptop.run(f"{login} <<'END'\n(set -e\n{typed}) >output 2>&1\nstatus=$?; cat output; exit $status\nEND")
 
     def check_labs(self, laptop, login, addresses):
-        """Runs both labs on an instance. `addresses` maps the addresses in docs/lab.md to those of the hosts."""
-        (commands,) = blocks_of("lab", "Run the labs there")
+        """Runs both labs on an instance. `addresses` maps the addresses in docs/labs/lab.md to those of the hosts."""
+        (commands,) = blocks_of("labs/lab", "Run the labs there")
         output = self.in_terminal(laptop, login + "\n" + with_addresses(commands, addresses))
         self.assertRegex(output, r"(?s)OK \d+@A.*\n10\nA\. Replication from A to C is delayed.*OK lose-reply.*\n12\n")
 
@@ -295,7 +295,7 @@ class ByHandTest(HostsTestCase):
         addresses = {f"{network}.{11 + i}": instance.address
                      for network in ("10.0.0", "203.0.113") for i, instance in enumerate(instances)}
         install, at_c, at_b, at_a, start_functions = (
-            with_addresses(block, addresses) for block in blocks_of("lab", "Three instances by hand"))
+            with_addresses(block, addresses) for block in blocks_of("labs/lab", "Three instances by hand"))
 
         laptop.run("set -e\n" + install, limit_s=300)
         for terminal in at_c, at_b, at_a:
@@ -358,7 +358,7 @@ class UserDataTest(HostsTestCase):
         instances = self.deploy(stack)
         laptop = instances["FunctionServer"]
         self.give_key(laptop, "ubuntu", [instances["NodeB"]])
-        login = blocks_of("ec2", "Log in")[0].splitlines()[-1]
+        login = blocks_of("pair/ec2", "Log in")[0].splitlines()[-1]
         login = login.replace("USER@ADDRESS", "ubuntu@" + instances["NodeB"].address)
         addresses = {stack.property(INTERFACES[name], "PrivateIpAddress"): host.address
                      for name, host in instances.items()}
@@ -419,7 +419,7 @@ class UserDataTest(HostsTestCase):
         instances["Witness"].run(f"""set -e
             dpkg -i /root/lamppost.deb
             echo {SECRET} | lamppost secret witness - >witness.secret
-            {blocks_of("ec2", "A witness")[0]}""")
+            {blocks_of("pair/ec2", "A witness")[0]}""")
         self.assertEqual(self.run_user_data_at_once(stack, instances), [None, None])
         self.assertEqual(self.signals, {"kv-A": "SUCCESS: kv-A serves", "kv-B": "SUCCESS: kv-B serves"})
         self.assertIn("LAMPPOST_KV_PAIR=true", instances["NodeA"].run("cat /etc/lamppost/kv-A.env"))

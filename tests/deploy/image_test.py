@@ -1,4 +1,4 @@
-"""The container image, the compose files and the commands of docs/docker.md. LAMPPOST_IMAGE names the image's file."""
+"""The image in the file $LAMPPOST_IMAGE, the compose files, and the commands of docs/pair/docker.md."""
 
 import os
 import re
@@ -125,17 +125,17 @@ class ContainerTest(unittest.TestCase):
 
 class LabsTest(ContainerTest):
     def test_commands_of_the_page(self):
-        self.perform(commands_in(section_of("docs/docker.md", "The labs")))
+        self.perform(commands_in(section_of("docs/pair/docker.md", "The labs")))
 
     def test_command_of_the_readme_is_on_the_page(self):
         [command] = re.findall(r"`(docker compose [^`]*)`", (TOP / "README.md").read_text())
-        self.assertIn(f"$ {command}", section_of("docs/docker.md", "The labs"))
+        self.assertIn(f"$ {command}", section_of("docs/pair/docker.md", "The labs"))
 
     def test_commands_of_the_labs_work_as_they_are(self):
         self.project.up(LABS)
         commands = [
             (command, shown)
-            for command, shown in commands_in((TOP / "docs/lab.md").read_text())
+            for command, shown in commands_in((TOP / "docs/labs/lab.md").read_text())
             if command.startswith("dist/lamppost ")
         ]
         self.assertGreater(len(commands), 15)
@@ -176,7 +176,7 @@ class LabsTest(ContainerTest):
 
 
 class InPlaceOfRedisTest(ContainerTest):
-    SECTION = section_of("docs/docker.md", "Replace Redis in a compose file")
+    SECTION = section_of("docs/pair/docker.md", "Replace Redis in a compose file")
 
     def write_own_file(self):
         lines = re.search(r"(?ms)^```diff\n(.*?)^```", self.SECTION)[1].splitlines(keepends=True)
@@ -330,7 +330,7 @@ class InPlaceOfRedisTest(ContainerTest):
 
 class PairTest(ContainerTest):
     def test_commands_of_the_page(self):
-        self.perform(commands_in(section_of("docs/docker.md", "A pair with a witness")))
+        self.perform(commands_in(section_of("docs/pair/docker.md", "A pair with a witness")))
 
     def test_needs_the_password_and_keeps_it_and_its_secret(self):
         self.project.up(PAIR)

@@ -1,4 +1,4 @@
-"""Runs the procedures of docs/operations.md on three hosts."""
+"""Runs the procedures of docs/reference/cluster.md on three hosts."""
 
 import unittest
 
@@ -8,7 +8,7 @@ from procedures import blocks_of, perform
 
 class OperationsTest(ClusterTestCase):
     def test_backup_restores_the_whole_cluster(self):
-        restore = "".join(blocks_of("operations", "Return all nodes to a backup by hand"))
+        restore = "".join(blocks_of("reference/cluster", "Return all nodes to a backup by hand"))
         self.cluster.put("B", "kept", "before", "--replicas", "3")
         self.cluster.host("A").run("systemctl start lamppost-backup")
         self.cluster.put("B", "kept", "after", "--replicas", "3")
@@ -21,7 +21,7 @@ class OperationsTest(ClusterTestCase):
             self.cluster.host(node).run(f"rm -r /var/lib/lamppost/kv-{node}.before-*")
 
     def test_removed_member_can_return(self):
-        out, back = blocks_of("operations", "Remove a member and bring it back")
+        out, back = blocks_of("reference/cluster", "Remove a member and bring it back")
         self.cluster.put("A", "gone", "1", "--replicas", "3")
         listed = perform(self.cluster, out)
         self.assertIn("removed", listed.lower())

@@ -130,7 +130,7 @@ class PackageTest(unittest.TestCase):
         self.install()
         self.start_node()
         self.addCleanup(self.host.ask, "gpasswd -d www-data lamppost; umount /mnt")
-        (commands,) = blocks_of("packages", "A Unix socket for Redis clients")
+        (commands,) = blocks_of("pair/packages", "A Unix socket for Redis clients")
         self.assertEqual(self.host.run("set -e\n" + commands).strip(), "PONG")
         # A container mounts the directory once, and needs the socket of each later process.
         self.host.run("mount --bind /run/lamppost/kv-A /mnt && systemctl restart lamppost-kv@A")
@@ -222,7 +222,7 @@ class PackageTest(unittest.TestCase):
 
     def test_documented_commands_work(self):
         self.host.copy_in(PACKAGE, "/root/" + os.path.basename(PACKAGE))
-        commands = "".join(blocks_of("packages", "A node") + blocks_of("packages", "A function server"))
+        commands = "".join(blocks_of("pair/packages", "A node") + blocks_of("pair/packages", "A function server"))
         # A test host cannot reach package repositories, but it already has the package's dependencies.
         output = self.host.run("cd /root; set -e\n" + commands.replace("apt-get install", "dpkg -i"))
         self.assertRegex(output, r"OK \d+@A\.1\n")
@@ -232,7 +232,7 @@ class PackageTest(unittest.TestCase):
         self.host.copy_in(ARCHIVE, "/root/" + os.path.basename(ARCHIVE))
         self.host.ask("userdel lamppost")
         self.addCleanup(self.host.ask, "systemctl disable --now lamppost-kv@A; find /usr/local -name '*lamppost*' | xargs rm -rf")
-        for block in blocks_of("packages", "The archive as a service"):
+        for block in blocks_of("pair/packages", "The archive as a service"):
             self.host.run("cd /root; set -e\n" + block)
         self.assertEqual(self.host.run("/usr/local/bin/lamppost get x").strip(), "10")
         self.host.run("systemctl cat lamppost-backup.timer && systemctl start lamppost-backup")
@@ -242,7 +242,7 @@ class PackageTest(unittest.TestCase):
         self.host.copy_in(ARCHIVE, "/root/" + os.path.basename(ARCHIVE))
         self.addCleanup(self.host.ask, """systemctl disable --now lamppost-kv@A lamppost-backup.timer
             find /usr/local -name '*lamppost*' | xargs rm -rf""")
-        (block,) = blocks_of("packages", "The archive as a service")
+        (block,) = blocks_of("pair/packages", "The archive as a service")
         self.host.run("cd /root; set -e\n" + block[:block.index("install -D")])
         self.host.run(f"umask 077; /usr/local/bin/lamppost setup {self.host.address}:8100")
         self.host.run("/usr/local/bin/lamppost health --wait 1m")

@@ -21,8 +21,9 @@ PROGRAMS = ["lamppost", "lamppost-kv", "lamppost-rpc"]
 GLIBC = re.compile(r"(ld-linux.*|libc|libdl|libm|libpthread|librt)\.so\.\d")
 # A relative path that ends with .md, and is no part of a URL.
 CITED_PAGE = re.compile(rb"(?<![\w./-])(?:[\w-]+/)*[\w-]+\.md\b")
-# A link from a page in docs/ to a file beside it, to a file at the top, or to the protos. Other links lead to sources.
-LINK_OF_PAGE = re.compile(r"\]\(((?:\.\./)?[\w.-]+|\.\./proto/[\w./-]+)[)#]")
+LINK_OF_PAGE = re.compile(r"\]\(([\w./-]+)[)#]")
+# Other links lead to sources.
+PACKAGED = re.compile(r"docs/.*|proto/.*|[\w.-]+")
 TLS_OF_NODE = "--tls-cert tls/node-{0}.crt --tls-key tls/node-{0}.key --tls-ca tls/ca.crt --access-file tls/access"
 AUTHORITIES_OF_SYSTEMS = {
     "Debian, Ubuntu": "/etc/ssl/certs/ca-certificates.crt",
@@ -196,7 +197,8 @@ class PagesAndProtosTest(unittest.TestCase):
             folders = [tree / "bin", tree / "lib/systemd", tree / "share/lamppost", documents / "examples"]
             cited = {(page.decode(), file.name) for folder in folders for file in files_below(folder)
                      for page in CITED_PAGE.findall(file.read_bytes())}
-            self.assertLessEqual({("docs/redis.md", "lamppost-kv"), ("docs/security.md", "kv.env")}, cited)
+            self.assertLessEqual({("docs/reference/redis.md", "lamppost-kv"), ("docs/reference/security.md", "kv.env")},
+                                 cited)
             self.assertEqual({(page, file) for page, file in cited if not (documents / page).is_file()}, set(), tree)
 
     def test_help_and_sample_settings_say_where_the_pages_are(self):
@@ -207,10 +209,11 @@ class PagesAndProtosTest(unittest.TestCase):
 
     def test_pages_find_their_pictures_each_other_and_the_protos(self):
         for tree in self.trees:
-            folder = tree / "share/doc/lamppost/docs"
-            links = {link for page in folder.glob("*.md") for link in LINK_OF_PAGE.findall(page.read_text())}
-            self.assertLessEqual({"../README.md", "../proto/lamppost", "console.png", "delayed.svg"}, links)
-            self.assertEqual({link for link in links if not (folder / link).exists()}, set(), tree)
+            top = tree / "share/doc/lamppost"
+            links = {os.path.relpath(page.parent / link, top) for page in top.glob("docs/**/*.md")
+                     for link in LINK_OF_PAGE.findall(page.read_text())}
+            self.assertLessEqual({"CHANGELOG.md", "proto/lamppost", "docs/labs/delayed.svg"}, links)
+            self.assertEqual({link for link in filter(PACKAGED.fullmatch, links) if not (top / link).exists()}, set())
 
     def test_protos_are_those_of_the_sources(self):
         def protos_in(top):

@@ -1,17 +1,19 @@
 """Runs the shell commands of a page in docs/ on test hosts."""
 
+import glob
 import os
+import pathlib
 import re
 
 # The example addresses in the pages.
 ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3", "W": "10.0.0.3", "the new A": "10.0.0.4"}
 
 
-def blocks_of(page, section):
-    """Returns the sh blocks between a heading of docs/PAGE.md and the next one."""
-    path = os.path.join(os.environ["LAMPPOST_TOP"], "docs", page + ".md")
-    with open(path, encoding="utf-8") as file:
-        text = re.search(rf"(?ms)^##+ {re.escape(section)}\n(.*?)(?=^##|\Z)", file.read()).group(1)
+def blocks_of(pages, section):
+    """Returns the sh blocks between a heading and the next one. pages: such as "pair/*", for docs/pair/*.md."""
+    paths = glob.glob(os.path.join(os.environ["LAMPPOST_TOP"], "docs", pages + ".md"))
+    (text,) = [found for path in paths for found in
+               re.findall(rf"(?ms)^##+ {re.escape(section)}\n(.*?)(?=^##|\Z)", pathlib.Path(path).read_text("utf-8"))]
     blocks = re.findall(r"(?ms)^```sh\n(.*?)^```", text)
     assert blocks, section
     return blocks

@@ -27,7 +27,7 @@ class Site(TwoHosts):
         return self.hosts[self.names[node]]
 
     def follow_with_sentinel(self, section):
-        (block,) = blocks_of("two-hosts", section)
+        (block,) = blocks_of("pair/*", section)
         return self.perform(block.replace("--redis-port 6379", "--redis-port 6379" + SENTINEL, 1))
 
 
@@ -109,7 +109,7 @@ class RecoveryTest(unittest.TestCase):
     def setUp(self):
         self.site = Site(self.addCleanup)
         self.application = Application(self.site.hosts["lp-app"])
-        output = self.site.follow_with_sentinel("Set up")
+        output = self.site.follow_with_sentinel("On new hosts")
         self.assertNotIn("redis://", output)
         self.application.configure(output, self.site.host("A"))
 
@@ -175,7 +175,7 @@ class RecoveryTest(unittest.TestCase):
             old.power_off()
             site.names["A"] = "lp-spare"
             site.host("A").copy_in(site.host("W").directory + "/root/backup.snapshot", "/root/backup.snapshot")
-            (block,) = blocks_of("two-hosts", "Restore on new hosts")
+            (block,) = blocks_of("pair/*", "Restore on new hosts")
             self.at("A", "dpkg -i lamppost_*.deb")
             for program, word in ("chown", "restoring"), ("systemctl", "enable"):
                 self.interrupt("A", re.search(r"lamppost setup .*--restore.*", block)[0] + " --yes", program, word)
@@ -218,7 +218,7 @@ class RecoveryTest(unittest.TestCase):
         password = shlex.quote(application.settings["password"])
         ping = with_addresses(site, f"REDISCLI_AUTH={password} redis-cli -h 10.0.0.2 PING 2>&1", "B")
         self.assertRegex(application.host.ask(ping), "DENIED .*rediss://.*--redis-plain-text-from")
-        commands = "".join(blocks_of("two-hosts", "An application on another host"))
+        commands = "".join(blocks_of("pair/connect", "Sentinel") + blocks_of("pair/connect", "A plain client"))
         output = site.perform(commands.replace("172.17.0.0/16", application.host.address))
         self.assertRegex(output, "(?s)needs attention.*--redis-plain-text-from.*Served and safe[^\n]*\n$")
         self.assertEqual(application.host.ask(ping), "PONG\n")

@@ -1,4 +1,4 @@
-"""Runs `lamppost setup` on fresh hosts, as README.md and docs/two-hosts.md show it."""
+"""Runs `lamppost setup` on fresh hosts, as README.md and docs/pair/set-up.md show it."""
 
 import json
 import os
@@ -45,7 +45,7 @@ class ProtectedPairTest(SetupTestCase):
             self.assertEqual(self.at(node, f"redis-cli --no-auth-warning -u {self.url} INCR orders"), f"{count}\n")
 
     def test_page_begins_with_these_commands_and_their_output(self):
-        page = pathlib.Path(os.environ["LAMPPOST_TOP"], "docs/two-hosts.md").read_text(encoding="utf-8")
+        page = pathlib.Path(os.environ["LAMPPOST_TOP"], "docs/pair/set-up.md").read_text(encoding="utf-8")
         commands, shown = re.findall(r"(?ms)^```\w+\n(.*?)^```", page)[:2]
         self.assertEqual(commands, COMMANDS)
         self.assertRegex(self.output, re.escape(with_addresses(self.pair, shown, "ABW")).replace("…", r"\S+"))
@@ -59,7 +59,7 @@ class ProtectedPairTest(SetupTestCase):
 
     def test_root_needs_no_options_and_grpcurl_one_line(self):
         self.pair.host("A").copy_in(os.environ["GRPCURL"], "/usr/bin/grpcurl")
-        self.assertIn('"text": "10"', self.pair.follow("Use the command line"))
+        self.assertIn('"text": "10"', self.pair.follow("gRPC"))
         self.assertEqual(self.at("B", "lamppost get x; lamppost --node https://10.0.0.1:8000 get x"), "10\n10\n")
 
     def test_health_waits_for_the_first_start_since_the_boot(self):
@@ -81,7 +81,7 @@ class ProtectedPairTest(SetupTestCase):
         for node in NODES:
             self.at(node, "cp /etc/lamppost/access /root/access")
             self.addCleanup(self.at, node, "cat /root/access >/etc/lamppost/access")
-        create, add, remove = blocks_of("two-hosts", "Replace a lost password")
+        create, add, remove = blocks_of("pair/*", "Replace a lost password")
         url = f"redis://app2:{self.pair.perform(create).strip()}@localhost:6379"
         self.pair.host("B").copy_in(f"{self.pair.host('A').directory}/root/new.user", "/root/new.user")
         self.pair.perform(add + remove)
@@ -134,7 +134,7 @@ class ProtectedPairTest(SetupTestCase):
         pair.await_reply("B", "SET meanwhile 2", "OK")
         self.at("A", "dpkg -i lamppost_*.deb")
         self.assert_refused("A", SETUP, "a server already runs at .* prints the command for this host")
-        (block,) = blocks_of("two-hosts", "Replace a host")
+        (block,) = blocks_of("pair/*", "Replace a host")
         block = block.replace("=10.0.0.4", "").replace("10.0.0.4", "10.0.0.1").replace("the new A", "A")
         self.assertRegex(pair.perform(block), PROTECTED)
 
@@ -177,7 +177,7 @@ class FreshHostsTest(SetupTestCase):
         self.assert_refused("A", SETUP, "timed out.*firewall")
 
     def test_refuses_a_node_that_was_set_up_by_hand_and_its_data(self):
-        self.at("A", "set -e\n" + blocks_of("packages", "A node")[0])
+        self.at("A", "set -e\n" + blocks_of("pair/packages", "A node")[0])
         self.assert_refused("A", SETUP, "kv-A.env belongs to a node that was set up by hand")
         self.at("A", "systemctl disable --now lamppost-kv@A && mv /etc/lamppost/kv-A.env /root")
         self.assert_refused("A", SETUP, "/var/lib/lamppost/kv-A has the data of an earlier installation")
@@ -218,7 +218,7 @@ class FreshHostsTest(SetupTestCase):
         self.assertRegex(self.at("A", "lamppost health --wait 1m"), PROTECTED)
 
     def test_three_nodes_without_redis(self):
-        (block,) = blocks_of("two-hosts", "Three nodes without Redis")
+        (block,) = blocks_of("reference/cluster", "Three nodes without Redis")
         output = perform(self.pair, block)
         self.assertIn("Served and safe: A, B and C", output)
         token, authority = re.search(r"(lpt_.+)\n.*\n  (.+)", output).groups()

@@ -1,4 +1,4 @@
-"""A team's own certificates on three hosts, as docs/operations.md describes, and the rejection of unauthorized nodes."""
+"""A team's own certificates on three hosts (docs/reference/cluster.md), and the rejection of unauthorized nodes."""
 
 import os
 import re
@@ -22,7 +22,7 @@ class OwnCertificatesTest(ClusterTestCase):
         made = os.path.join(cluster.host("A").directory, "root/tls")
         for node in "BC":
             shutil.copytree(made, os.path.join(cluster.host(node).directory, "root/tls"))
-        (install,) = blocks_of("operations", "Use your own certificates")
+        (install,) = blocks_of("reference/cluster", "Use your own certificates")
         perform(cluster, install)
         cluster.tls_directory = made
 

@@ -1,4 +1,4 @@
-"""Moves from a Redis to two hosts with the commands of docs/two-hosts.md, and uses them like an application."""
+"""Moves from a Redis to two hosts with the commands of docs/pair/set-up.md, and uses them like an application."""
 
 import os
 import shlex
@@ -56,7 +56,7 @@ class TwoHosts:
         return perform(self, block if self.witness else without_witness(block), NODES, self.witness)
 
     def follow(self, section):
-        return self.perform("".join(blocks_of("two-hosts", section)))
+        return self.perform("".join(blocks_of("pair/*", section)))
 
     def move_from_redis(self):
         host = self.host("A")

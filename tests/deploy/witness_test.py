@@ -1,4 +1,4 @@
-"""Moves from a Redis to a pair with a witness, and runs the procedures of docs/two-hosts.md and docs/operations.md."""
+"""Moves from a Redis to a pair with a witness, and runs the procedures of docs/pair."""
 
 import json
 import unittest
@@ -11,7 +11,7 @@ from two_hosts_test import LIMIT_S, NODES, TwoHosts
 
 class WitnessedHosts(TwoHosts):
     def operate(self, section):
-        return self.perform("".join(blocks_of("operations", section)))
+        return self.perform("".join(blocks_of("pair/witness", section)))
 
     def pair_status(self, node):
         return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("pair", {})
@@ -45,7 +45,7 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):
             pair.await_safety()
-            self.assertRegex(pair.follow("Run the pair"), "Served and safe: .*the witness lets either go on alone")
+            self.assertRegex(pair.follow("Check its health"), "Served and safe: .*the witness lets either go on alone")
             self.assertEqual(pair.redis(other, "INCR orders"), [str(count)])
             pair.host(lost).power_off()
             try:
@@ -56,7 +56,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_secret_is_replaced_without_a_restart_or_a_lost_write(self):
         pair = self.pair
-        create, add, check, remove = blocks_of("two-hosts", "Replace the secret")
+        create, add, check, remove = blocks_of("pair/*", "Replace the secret")
         token = "cat /run/lamppost/keys-?/tls/admin.token"
         process = "systemctl show -P MainPID 'lamppost-kv@*'"
         processes = [pair.host(node).run(process) for node in "ABW"]
@@ -101,7 +101,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_forced_node_serves_until_its_peer_returns_empty(self):
         pair = self.pair
-        force, comeback = blocks_of("two-hosts", "A node is gone for good")
+        force, comeback = blocks_of("pair/*", "A node is gone for good")
         self.lose_b_and_the_witness()
         pair.perform(force)
         pair.await_reply("A", "SET forced 1", "OK")
@@ -113,7 +113,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_empty_peer_waits_for_the_witness(self):
         self.lose_b_and_the_witness()
-        self.pair.perform(blocks_of("two-hosts", "A node is gone for good")[1])
+        self.pair.perform(blocks_of("pair/*", "A node is gone for good")[1])
         hosts.wait_for("A to ask for the witness", lambda: "loss" in self.pair.pair_status("A"), LIMIT_S)
         self.pair.host("W").run("systemctl start lamppost-kv@W")
         self.pair.await_everywhere("GET session:1", "alice")

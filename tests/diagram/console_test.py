@@ -549,7 +549,8 @@ class TimelineTest(WithConsole):
                 for name in re.findall(r"\b(?:lamppost_|process_|Lamppost)\w+", pathlib.Path(path).read_text("utf-8"))
             }
 
-        self.assertLessEqual(names("clients/console/operations.js"), names("docs/metrics.md", "docs/operations.md"))
+        self.assertLessEqual(names("clients/console/operations.js"),
+                             names("docs/reference/metrics.md", "docs/pair/troubleshooting.md"))
 
 
 if __name__ == "__main__":

@@ -239,7 +239,7 @@ class Chromium(InEveryBrowser, InChromium):
             self.player.sees("#node-A", "clock 3")
 
     def test_the_lesson_of_the_documentation(self):
-        text = re.search(r"```\n(# lesson: .*?)```", pathlib.Path("docs/teaching.md").read_text("utf-8"), re.S)[1]
+        text = re.search(r"```\n(# lesson: .*?)```", pathlib.Path("docs/labs/teaching.md").read_text("utf-8"), re.S)[1]
         self.player.submit(text)
         student = self.visit(self.player.until("location.href", lambda address: "lessons=" in address))
         for part in ("lesson-start", "answer-1", "lesson-solve"):

@@ -1,4 +1,4 @@
-"""Checks that each cell of the last section of docs/guarantees.md names a test, and that CI runs every named test.
+"""Checks that each cell of the last section of docs/reference/guarantees.md names a test that CI runs.
 
 A row begins with its promise in bold. A cell names tests with a link to their file. The text of the link is a part of
 CLASS.CASE, or of a script's name.
@@ -11,8 +11,8 @@ import pathlib
 import re
 import sys
 
-PAGE = pathlib.Path("docs/guarantees.md")
-TEST_LINK = re.compile(r"\[`([\w.]+)`\]\(\.\./([^)]+)\)")
+PAGE = pathlib.Path("docs/reference/guarantees.md")
+TEST_LINK = re.compile(r"\[`([\w.]+)`\]\(\.\./\.\./([^)]+)\)")
 TAGS_OUTSIDE_CI = {"by_name", "slow"}
 
 

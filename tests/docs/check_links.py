@@ -20,7 +20,7 @@ HEADING = re.compile(r"^#+ +(.+)$", re.MULTILINE)
 LINK = re.compile(r"""(?:\]\(|^\[[^\]\n]+\]: +|\b(?:href|src)=")([^\s)"]+)""", re.MULTILINE)
 SCHEME = re.compile(r"[a-z]+:")
 # Other names in capitals are placeholders.
-MENTION = re.compile(r"\b(docs/(?:[a-z0-9_-]+|README)\.md)(?:#([\w-]+))?")
+MENTION = re.compile(r"\b(docs/(?:[a-z0-9_/-]+|README)\.md)(?:#([\w-]+))?")
 
 
 def blank(pattern, text):

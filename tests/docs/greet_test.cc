@@ -1,4 +1,4 @@
-// Tests the C++ function in docs/functions.md.
+// Tests the C++ function in docs/reference/functions.md.
 #include <memory>
 
 #include "gtest/gtest.h"

@@ -1,4 +1,5 @@
-// Checks those invariants (docs/testing.md) that the operations and observations of clients can prove wrong.
+// Checks those invariants (docs/internals/testing.md) that the operations and observations of clients can
+// prove wrong.
 //
 // Deterministic and pure. O(n log n) in the number of operations, except for those with a session, which are
 // compared with all known versions of their keys.

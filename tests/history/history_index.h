@@ -61,7 +61,7 @@ class HistoryIndex {
   // Whether the acknowledged write may have been lost with a disk.
   bool IsExcused(const Operation& write) const;
   // Whether the timestamp may stand for two writes, one at each of these times. An old disk can reissue a
-  // counter that had reached only clients (docs/testing.md).
+  // counter that had reached only clients (docs/internals/testing.md).
   bool MayBeReissued(const Timestamp& version, uint64_t one_us, uint64_t other_us) const;
   // Returns how often the node had lost its disk by that time.
   size_t LossesBefore(const std::string& node, uint64_t time_us) const;

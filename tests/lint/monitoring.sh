@@ -1,5 +1,5 @@
-# promtool accepts the alert rules, and their tests pass. docs/metrics.md lists all metrics that the rules and the
-# dashboard use (tests/monitoring/check.py).
+# promtool accepts the alert rules, and their tests pass. docs/reference/metrics.md lists all metrics that the rules and
+# the dashboard use (tests/monitoring/check.py).
 # shellcheck shell=bash
 need_command promtool
 promtool check rules deploy/prometheus/alerts.yaml

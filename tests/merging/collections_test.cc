@@ -479,7 +479,7 @@ std::string CodeIn(const std::string& cell) {
 }
 
 TEST(TableOfTheDocs, EachRowHolds) {
-  std::ifstream file("docs/merging.md");
+  std::ifstream file("docs/reference/merging.md");
   std::string line;
   while (std::getline(file, line) && !line.starts_with("| first |")) continue;
   std::getline(file, line);  // The dashes.

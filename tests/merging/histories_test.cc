@@ -1,4 +1,4 @@
-// Small histories of one key end with the value and the expiry that docs/merging.md predicts.
+// Small histories of one key end with the value and the expiry that docs/reference/merging.md predicts.
 //
 // All pairs of concurrent commands run from every start state, with every way of delivery. Histories of three
 // and four commands are too many, so a fixed sample of them runs.

@@ -22,8 +22,8 @@ struct Command : model::Command {
   std::string text;
 };
 
-// Reads a command as docs/merging.md writes it, such as "incr 1 --ttl 2s", "map put a 1" or "put {a=1}".
-// REQUIRES: the text is valid.
+// Reads a command as docs/reference/merging.md writes it, such as "incr 1 --ttl 2s", "map put a 1" or "put
+// {a=1}". REQUIRES: the text is valid.
 Command ParseCommand(absl::string_view text);
 // Reads "2s", "2 s" or "1h". REQUIRES: the text is valid.
 uint64_t ParseDurationMs(absl::string_view text);

@@ -1,4 +1,4 @@
-// The rules of docs/merging.md for one key: the effect of a command, and the result of a merge.
+// The rules of docs/reference/merging.md for one key: the effect of a command, and the result of a merge.
 // tests/merging, the simulator and the long run compare the store with it.
 //
 // The model takes only the representation of values from the store, and none of the code that merges. It

@@ -1,10 +1,10 @@
-"""Checks that docs/metrics.md, docs/operations.md, the dashboard and the alert rules agree.
+"""Checks that docs/reference/metrics.md, docs/pair/troubleshooting.md, the dashboard and the alert rules agree.
 
-- docs/metrics.md lists every metric that a panel, an alert rule or a test of a rule uses;
-- every alert has a test, and a section in docs/operations.md, and there are no sections for other alerts;
+- docs/reference/metrics.md lists every metric that a panel, an alert rule or a test of a rule uses;
+- every alert has a test, and a link to the section of docs/pair/troubleshooting.md that names it;
 - every panel has a query, and all queries use the data source that is selected at the top of the dashboard.
 
-tests/integration/metrics_test.cc checks that real servers export the metrics of docs/metrics.md.
+tests/integration/metrics_test.cc checks that real servers export the metrics of docs/reference/metrics.md.
 
 usage: check.py TOP     prints each offence; exit status 1 if there is any
 """
@@ -17,9 +17,8 @@ import sys
 DASHBOARD = "deploy/grafana/lamppost.json"
 RULES = "deploy/prometheus/alerts.yaml"
 RULE_TESTS = "deploy/prometheus/alerts_test.yaml"
-METRICS = "docs/metrics.md"
-OPERATIONS = "docs/operations.md"
-ALERTS_SECTION = "## What each alert means"
+METRICS = "docs/reference/metrics.md"
+RUNBOOK = "docs/pair/troubleshooting.md"
 
 # Metrics that Prometheus itself adds.
 OF_PROMETHEUS = {"up"}
@@ -28,7 +27,7 @@ HISTOGRAM_SUFFIXES = ["_bucket", "_sum", "_count"]
 
 
 def documented(page):
-    """Returns the names of all series that the lists of docs/metrics.md describe."""
+    """Returns the names of all series that the lists of docs/reference/metrics.md describe."""
     items = re.findall(r"^- `([a-z0-9_]+)[^`]*`( \(histogram\))?", page, re.MULTILINE)
     return {name + suffix for name, is_histogram in items for suffix in (HISTOGRAM_SUFFIXES if is_histogram else [""])}
 
@@ -38,11 +37,11 @@ def unknown_metrics(text, where, known):
     return [f"{where}: there is no metric {name} in {METRICS}" for name in sorted(names - known - OF_PROMETHEUS)]
 
 
-def section(page, heading):
-    """Returns the lines below the heading, up to the next heading of the same level."""
-    rank = heading.split(" ")[0]
-    found = re.search(rf"^{re.escape(heading)}\n(.*?)(?=^{rank} |\Z)", page, re.MULTILINE | re.DOTALL)
-    return found.group(1) if found else ""
+def sections_of_alerts(page):
+    """Returns "ALERT: PAGE#ANCHOR" for each alert that a section names."""
+    parts = re.split(r"(?m)^## (.+)\n", page)
+    return [f"{alert}: {RUNBOOK}#{heading.lower().replace(' ', '-')}"
+            for heading, text in zip(parts[1::2], parts[2::2]) for alert in re.findall(r"`(Lamppost\w+)`", text)]
 
 
 def differences(have, want, have_name, want_name):
@@ -54,12 +53,12 @@ def differences(have, want, have_name, want_name):
 def check_alerts(texts, known):
     alerts = re.findall(r"^ +- alert: (\w+)$", texts[RULES], re.MULTILINE)
     tested = re.findall(r"alertname: (\w+)", texts[RULE_TESTS])
-    told = re.findall(r"^### (\w+)$", section(texts[OPERATIONS], ALERTS_SECTION), re.MULTILINE)
+    linked = [": ".join(each) for each in re.findall(r"(?s)- alert: (\w+).*?runbook: (\S+)", texts[RULES])]
     offences = [] if alerts else [f"{RULES}: there are no alerts"]
     if len(alerts) != len(set(alerts)):
         offences.append(f"{RULES}: two alerts have one name")
     offences += differences(alerts, tested, RULES, RULE_TESTS)
-    offences += differences(alerts, told, RULES, f"{OPERATIONS}, '{ALERTS_SECTION}',")
+    offences += differences(linked, sections_of_alerts(texts[RUNBOOK]), RULES, RUNBOOK)
     for path in [RULES, RULE_TESTS]:
         offences += unknown_metrics(texts[path], path, known)
     return offences
@@ -94,7 +93,7 @@ def check_dashboard(texts, known):
 
 def check(top):
     texts = {}
-    for path in [DASHBOARD, RULES, RULE_TESTS, METRICS, OPERATIONS]:
+    for path in [DASHBOARD, RULES, RULE_TESTS, METRICS, RUNBOOK]:
         with open(os.path.join(top, path), encoding="utf-8") as file:
             texts[path] = file.read()
     known = documented(texts[METRICS])

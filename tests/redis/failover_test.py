@@ -1,4 +1,4 @@
-"""The histories of docs/failover.md, with real processes. clock_test.py has those with wrong clocks.
+"""The histories of docs/reference/failover.md, with real processes. clock_test.py has those with wrong clocks.
 
 A test fails if a node needs SLACK_S longer than promised, so that a busy machine passes. The times are printed.
 """

@@ -150,7 +150,7 @@ class TwoNodesTest(ServerTest):
 
 
 class CutTest(TwoPrimariesTest):
-    """Plays cases of the section on consumer groups in docs/merging.md. The writes of B are later than those of A."""
+    """Plays cases of docs/reference/merging.md#consumer-groups. The writes of B are later than those of A."""
 
     def setUp(self):
         super().setUp()

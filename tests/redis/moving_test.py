@@ -148,7 +148,7 @@ class FindingsTest(MovingTest):
     def test_the_rights_in_the_documentation_suffice(self):
         if not succeeds(self.source, "FUNCTION LIST"):
             return  # Redis 6 rejects rights for a command that it lacks.
-        rights = " ".join(re.findall(r"`(\+[^`]+)`", pathlib.Path("docs/redis.md").read_text()))
+        rights = " ".join(re.findall(r"`(\+[^`]+)`", pathlib.Path("docs/pair/import-export.md").read_text()))
         fill(self.source, large=0)
         self.source.pipeline(f"ACL SETUSER checker on >word ~* {rights}",
                              "ACL SETUSER reader on >word ~* +@read +@connection")

@@ -129,7 +129,8 @@ class AccessFileTest(ServerTest):
                  exit_codes=[0 if is_valid else 3])
 
     def test_the_documented_steps_replace_a_token_without_an_outage(self):
-        section = pathlib.Path("docs/security.md").read_text().split("## Replace a token")[1].split("\n## ")[0]
+        page = pathlib.Path("docs/reference/security.md").read_text()
+        section = page.split("## Replace a token")[1].split("\n## ")[0]
         add, remove = (re.sub(r"(?m)^\$ ", "", block) for block in re.findall(r"(?s)```console\n(.*?)```", section))
         node = self.launch(RedisNode("A", *self.access, "--tls-ca", self.tls / "ca.crt",
                                      "--tls-cert", self.tls / "node-A.crt", "--tls-key", self.tls / "node-A.key"))

@@ -19,7 +19,7 @@
 namespace lamppost::rpc::sim {
 
 // One line each: the constant, the name of the check, and the invariant. Names such as I11 follow the table
-// of invariants in docs/testing.md.
+// of invariants in docs/internals/testing.md.
 #define LAMPPOST_RPC_SIM_CHECKS(X)                                                                       \
   X(kOnce, "I10a", "a function that is not idempotent starts at most once per id")                       \
   X(kAcknowledged, "I10b", "an outcome belongs to a run with its id that has taken effect")              \

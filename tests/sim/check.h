@@ -51,7 +51,7 @@ class Findings {
 
 class Check : public Observer {
  public:
-  // invariant: its id in docs/testing.md, such as "I5".
+  // invariant: its id in docs/internals/testing.md, such as "I5".
   Check(std::string invariant, const Facts* facts, Findings* findings)
       : invariant_(std::move(invariant)), facts_(*facts), findings_(findings) {}
   ~Check() override { findings_->Compared(invariant_, comparisons_); }

@@ -111,8 +111,8 @@ bool LacksAMember(World* world, NodeIndex node, const Disk& copy) {
 // Copies the disk now, like a snapshot of the volume, and restores the copy once it is old enough.
 //
 // Does nothing if the disk has been replaced in the meantime, because the copy then belongs to another
-// history. The same applies if the copy lacks a new member that no other node knows (docs/testing.md, "What
-// is not covered").
+// history. The same applies if the copy lacks a new member that no other node knows
+// (docs/internals/testing.md, "What is not covered").
 bool Restore(World* world, const Strike& strike) {
   const uint64_t exchanges = world->DiskExchanges(strike.node);
   const std::shared_ptr<Disk> copy = world->node(strike.node)->disk()->DurableCopy();

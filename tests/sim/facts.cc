@@ -704,7 +704,7 @@ Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   write->given_up = views_[node].unawaited;
   views_[node].uncommitted.push_back(write.get());
   // Two writes have the same timestamp if the first one has never left its node, and was lost in a crash or
-  // with a disk (docs/testing.md). Find returns the later one.
+  // with a disk (docs/internals/testing.md). Find returns the later one.
   Writes& writes = writes_[timestamp.origin];
   const auto at = std::partition_point(
       writes.begin(), writes.end(),

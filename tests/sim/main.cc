@@ -1,5 +1,4 @@
-// sim: simulates whole clusters and pairs. docs/testing.md describes the faults and checks, and how to add
-// more.
+// sim: simulates whole clusters and pairs. docs/internals/testing.md describes the faults and checks.
 #include <unistd.h>
 
 #include <algorithm>

@@ -1,4 +1,5 @@
-// Follows the faults of a pair, decides which promises of docs/guarantees.md apply, and acts as the operator.
+// Follows the faults of a pair, decides which promises of docs/reference/guarantees.md apply, and acts as the
+// operator.
 //
 // A fault is *alone* if the pair had recovered from all earlier ones, until the next one strikes. Only then
 // does the pair promise how soon it serves again:
@@ -30,7 +31,7 @@ namespace lamppost::sim {
 
 class World;
 
-// Why a pair no longer has to act as one store. docs/testing.md has the sentence that admits each.
+// Why a pair no longer has to act as one store. docs/internals/testing.md has the sentence that admits each.
 enum class PromiseEnd { kCut, kSecondFault, kNoCopy, kOldDisk, kOtherWitness };
 // Their names, in this order.
 const std::vector<std::string>& PromiseEnds();

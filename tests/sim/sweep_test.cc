@@ -123,11 +123,11 @@ TEST(ExemptionTest, EachExemptionIsNeeded) {
 
 // A row of the table of excuses has a name, the case, and a quotation.
 TEST(ExemptionTest, TheUsersPagesAdmitEachExcuse) {
-  const std::string admitted = ReadPage("guarantees.md") + ReadPage("merging.md");
+  const std::string admitted = ReadPage("reference/guarantees.md") + ReadPage("reference/merging.md");
   std::set<std::string> unlisted = oracle::Oracle::Exemptions();
   unlisted.insert(PromiseEnds().begin(), PromiseEnds().end());
   const std::regex row(R"re(\| `([a-z-]+)` \|.*\| "(.*)" \|)re");
-  std::ifstream page("docs/testing.md");
+  std::ifstream page("docs/internals/testing.md");
   for (std::string line; std::getline(page, line);) {
     std::smatch cells;
     if (!std::regex_match(line, cells, row)) continue;

@@ -2,9 +2,9 @@
 # bench: measure the nodes, beside Redis and other servers
 #
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
-# Installs missing packages, builds, starts all servers on loopback, measures and stops them. docs/benchmarks.md
-# explains the results. etcd, Redis and HAProxy are measured, too, if they are installed, and Valkey and Kvrocks if
-# micromamba can install them. The part bullmq needs Node.js 20 or later, with npm.
+# Installs missing packages, builds, starts all servers on loopback, measures and stops them.
+# docs/reference/benchmarks.md explains the results. etcd, Redis and HAProxy are measured, too, if they are installed,
+# and Valkey and Kvrocks if micromamba can install them. The part bullmq needs Node.js 20 or later, with npm.
 # A full run takes about forty-five minutes, --quick about thirteen, --only page two.
 # The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"

@@ -4,7 +4,7 @@
 # usage: ./run chart [TEST…]
 # As root: installs missing tools, builds the archive (or uses $ARCHIVE), and starts the control plane of Kubernetes in
 # its own namespaces. Installs the chart there, runs its pods as processes, and tests the commands of
-# docs/kubernetes.md, restarts and lost volumes. TEST is the name of a test, such as chart_test.ManifestTest.
+# docs/pair/kubernetes.md, restarts and lost volumes. TEST is the name of a test, such as chart_test.ManifestTest.
 # Exit status 77: this system lacks the permissions or the tools.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -8,8 +8,8 @@
 #        ./run soak --functions [OPTION…]             function servers instead of nodes
 #        ./run soak --sanitize [--functions] …        with AddressSanitizer and UBSan in the pure folders
 #        ./run soak [--functions] --help              list all options
-# Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/testing.md describes the faults
-# and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.
+# Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/internals/testing.md describes the
+# faults and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"

@@ -9,11 +9,11 @@
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and fail-overs
 #      of a pair, whose histories Porcupine checks
-#   4. the examples for C++ and Python of docs/clients.md; ./run demo
+#   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
 #      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
 # --all also adds, for releases and large changes (about six hours in all on 2 cores; needs Debian's libraries):
-#   6. the Bazel tests tagged slow, which docs/testing.md lists; the other examples of docs/clients.md; ./run shop;
+#   6. the Bazel tests tagged slow; the other examples of docs/reference/clients.md; ./run shop;
 #      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
@@ -78,7 +78,7 @@ fuzz_briefly() {
   run_fuzz_targets "-runs=20000 -max_total_time=30 -seed=1" "${targets[@]}" >&2
 }
 
-# client_example LANGUAGE PROBE: runs a section of docs/clients.md, or skips it if the command PROBE fails.
+# client_example LANGUAGE PROBE: runs a section of docs/reference/clients.md, or skips it if the command PROBE fails.
 client_example() {
   local language=$1 probe=$2 bin
   if ! (cd "$(mktemp -d)" && timeout 60 bash -c "$probe" >/dev/null 2>&1); then
@@ -88,7 +88,8 @@ client_example() {
   run_bazel build --config=opt "${programs[@]}"
   bin=$(bazel_bin)
   tests/docs/docs_test.sh --check-output "$bin/services/kv/server/lamppost-kv" \
-    "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d "docs/clients.md#$language"
+    "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d \
+    "docs/reference/clients.md#$language"
 }
 
 # The Bazel tests have run the first 900 seeds of nodes, and 1,000 of function servers.

@@ -69,7 +69,7 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
       "daily backup, and prints the command and the secret for each other host. Run it again to see them "
       "again, "
       "to add a witness or Sentinel, or to replace a host. If a check fails, it changes nothing. See "
-      "docs/two-hosts.md.");
+      "docs/pair/set-up.md.");
 }
 
 void AddRestoreVerb(CLI::App* app, RestoreRequest* request) {
@@ -84,7 +84,7 @@ void AddRestoreVerb(CLI::App* app, RestoreRequest* request) {
       "data "
       "and the present users. On new hosts, use 'lamppost setup --restore'; without setup, 'lamppost "
       "snapshot "
-      "restore'. See docs/two-hosts.md.");
+      "restore'. See docs/pair/troubleshooting.md#restore-a-backup.");
 }
 
 }  // namespace lamppost::cli

@@ -160,6 +160,7 @@ int RunHealth(Context* context) {
       context->Print(context->arguments().format == OutputFormat::kJson
                          ? TerminalJson(VerdictJson(verdict)) + "\n"
                          : FormatSentence(verdict, context->io().out_colour));
+      if (context->arguments().format != OutputFormat::kJson) *context->io().err << NextStep(verdict);
       return has_awaited ? kExitDone : ExitCodeOf(verdict);
     }
     context->time().SleepMs(std::min(kPollMs, left_ms));

@@ -300,7 +300,7 @@ absl::StatusOr<std::string> ExchangeData(const Server& self, const DataExchange&
 absl::StatusOr<std::unique_ptr<SetupHost>> OpenRealHost(Context* context) {
   if (geteuid() != 0) return Refusal("this command changes a service; run it as root, or with sudo");
   if (getpwnam(kServiceUser) == nullptr || access("/run/systemd/system", F_OK) != 0)
-    return Refusal("this command needs systemd and the installed package; see docs/packages.md");
+    return Refusal("this command needs systemd and the installed package; see docs/pair/packages.md");
   return std::make_unique<RealSetupHost>(context);
 }
 

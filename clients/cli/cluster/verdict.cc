@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
@@ -146,6 +147,29 @@ bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
 
 // The findings.
 
+// Where an operator reads on.
+namespace section {
+constexpr char kDown[] = "docs/pair/troubleshooting.md#a-node-is-down";
+constexpr char kCut[] = "docs/pair/troubleshooting.md#the-link-is-cut";
+constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
+constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
+constexpr char kWitness[] = "docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair";
+constexpr char kNoService[] = "docs/pair/troubleshooting.md#no-node-serves";
+constexpr char kLoss[] = "docs/pair/troubleshooting.md#a-disk-is-lost-with-writes";
+constexpr char kFullDisk[] = "docs/pair/troubleshooting.md#a-disk-is-full";
+constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-damaged";
+constexpr char kRejection[] = "docs/pair/troubleshooting.md#the-nodes-reject-each-other";
+constexpr char kOptions[] = "docs/pair/troubleshooting.md#the-options-differ";
+constexpr char kBackup[] = "docs/pair/troubleshooting.md#a-backup-is-late";
+constexpr char kRestore[] = "docs/pair/troubleshooting.md#restore-a-backup";
+constexpr char kClocks[] = "docs/pair/troubleshooting.md#the-clocks-differ";
+constexpr char kLimit[] = "docs/pair/troubleshooting.md#a-limit-is-reached";
+}  // namespace section
+
+std::string WithSection(absl::string_view advice, const char* section) {
+  return absl::StrCat(advice, " See ", section, ".");
+}
+
 // Collects the findings, the most urgent first. A cause precedes its effects, so that the first finding
 // explains the verdict.
 class FindingSearch {
@@ -189,15 +213,16 @@ class FindingSearch {
   }
 
   // Several nodes can report the same.
-  void Add(Verdict::Finding finding) {
+  void Add(const char* section, Verdict::Finding finding) {
+    finding.advice = WithSection(finding.advice, section);
     if (std::ranges::count(findings_, finding.text, &Verdict::Finding::text) == 0)
       findings_.push_back(std::move(finding));
   }
 
   void FindLoss(const kv::v1::StatusResponse& status) {
     if (!status.pair().has_loss()) return;
-    Add({status.pair().loss().description(),
-         "A force accepts the loss. First read 'A disk is lost with writes' in docs/two-hosts.md."});
+    Add(section::kLoss,
+        {status.pair().loss().description(), "Try to get the old data back before you force a node."});
   }
 
   // The nodes then reject each other, and the advice for that would mislead.
@@ -207,35 +232,36 @@ class FindingSearch {
                             status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER && !status.cluster_id().empty();
     if (!has_backup && !absl::c_linear_search(status.pair().witness().named(), kv::kRestoredPair)) return;
     has_unfinished_restore_ = true;
-    Add({has_backup
+    Add(section::kRestore,
+        {has_backup
              ? absl::StrCat(id, " has restored a backup, and needs 'lamppost restore --join' at its peer")
              : absl::StrCat(id, " has the data from before a restore"),
          "Run 'lamppost restore --join' at the node with the old data. If another host has replaced that "
-         "node, "
-         "switch it off."});
+         "node, switch it off."});
   }
 
   void FindImpairment(const kv::v1::StatusResponse& status) {
     const std::string& id = status.node_id();
     const kv::v1::WriteRefusal refusal = status.write_refusal();
     if (status.state() == kv::v1::NODE_STATE_REMOVED) {
-      Add({id + " was removed from the cluster", "Stop it, and send its clients to a member."});
+      Add(section::kRejection,
+          {id + " was removed from the cluster", "Stop it, and send its clients to a member."});
     } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER) {
-      Add({id + " is not a member",
-           "If it is new, add it with 'lamppost member add'. Otherwise see 'A node of another cluster' in "
-           "docs/operations.md."});
+      Add(section::kRejection, {id + " is not a member", "If it is new, add it with 'lamppost member add'."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
-      Add({"two processes have the id " + id, "Stop the copy, which rejects writes."});
+      Add(section::kRejection, {"two processes have the id " + id, "Stop the copy, which rejects writes."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
-      Add({absl::StrCat("the disk of ", id, " is full"), "Enlarge the volume, or delete keys."});
+      Add(section::kFullDisk,
+          {absl::StrCat("the disk of ", id, " is full"), "Enlarge the volume, or delete keys."});
     } else if (!status.damage().empty() || status.state() == kv::v1::NODE_STATE_DAMAGED) {
-      Add({absl::StrCat("the store of ", id, " is damaged"),
-           "Check its disk and its log, and see 'Damage' in docs/operations.md."});
+      Add(section::kDamage,
+          {absl::StrCat("the store of ", id, " is damaged"), "Check its disk and its log."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_SHUTTING_DOWN) {
-      Add({id + " is stopping", "Start it again afterwards."});
+      Add(section::kDown, {id + " is stopping", "Start it again afterwards."});
     } else if (status.redis().maxmemory_reached()) {
-      Add({absl::StrCat("the data of ", id, " has reached its limit, so writes fail with OOM"),
-           "Delete keys, or raise --redis-maxmemory; see 'Eviction' in docs/redis.md."});
+      Add(section::kLimit,
+          {absl::StrCat("the data of ", id, " has reached its limit, so writes fail with OOM"),
+           "Delete keys, or raise --redis-maxmemory."});
     }
   }
 
@@ -245,7 +271,8 @@ class FindingSearch {
     std::set<NodeNames> pairs;
     for (const Report& report : cluster_.reports()) {
       if (!IsRejection(report) || !pairs.insert(NodeNames{report.from, report.to}).second) continue;
-      Add({absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
+      Add(section::kRejection,
+          {absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
            "Compare the options and the certificates of the two nodes, and read their logs."});
     }
   }
@@ -254,9 +281,9 @@ class FindingSearch {
   void FindGivenUpMembers() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (!peer->given_up()) continue;
-      Add({absl::StrCat(to, " is absent, and ", from, " has stopped waiting for it, to make room"),
-           absl::StrCat(to,
-                        " gets a full copy when it returns; see 'An absent member' in docs/operations.md.")});
+      Add(section::kDown,
+          {absl::StrCat(to, " is absent, and ", from, " has stopped waiting for it, to make room"),
+           absl::StrCat(to, " gets a full copy when it returns.")});
     }
   }
 
@@ -266,11 +293,11 @@ class FindingSearch {
       if (!IsRejection(report) && !cluster_.Runs(report.to)) lost.insert(report.to);
     }
     if (lost.empty()) return;
-    Add({WithVerb(lost, "is down or cut off", "are down or cut off"),
+    Add(section::kDown,
+        {WithVerb(lost, "is down or cut off", "are down or cut off"),
          cluster_.HasInjectedFaults() ? kClearFaults
                                       : absl::StrCat("Start ", Enumerate(lost),
-                                                     " again, or repair the network. For a host that is "
-                                                     "lost, see 'Replace a host' in docs/two-hosts.md.")});
+                                                     " again, repair the network, or replace a lost host.")});
   }
 
   // Names each link once, beginning with the node that has lost the most links.
@@ -296,14 +323,15 @@ class FindingSearch {
       if (others.empty()) break;
       cuts.erase(name);
       for (const std::string& other : others) cuts[other].erase(name);
-      Add({others.size() == 1 ? Enumerate({name, *others.begin()}) + " do not reach each other"
+      Add(section::kCut,
+          {others.size() == 1 ? Enumerate({name, *others.begin()}) + " do not reach each other"
                               : absl::StrCat(name, " is cut off from ", Enumerate(others)),
            cluster_.HasInjectedFaults() ? kClearFaults : "Check the network and the firewall between them."});
     }
     if (!starting.empty())
-      Add({WithVerb(starting, "has just started, and is", "have just started, and are") +
-               " not connected yet",
-           kWait});
+      Add(section::kBehind, {WithVerb(starting, "has just started, and is", "have just started, and are") +
+                                 " not connected yet",
+                             kWait});
   }
 
   // The caller has listed nodes of different clusters, or a node lacks --peers.
@@ -319,6 +347,7 @@ class FindingSearch {
       }
       if (unknown.empty() || !knows_its_peers) continue;
       return Add(
+          section::kRejection,
           {absl::StrCat(status->node_id(), " does not know ", Enumerate(unknown), " as a member"),
            "List only the nodes of one cluster in --node, without the witness, and check their --peers."});
     }
@@ -326,16 +355,18 @@ class FindingSearch {
 
   void FindStart(const kv::v1::StatusResponse& status) {
     const std::string& id = status.node_id();
-    if (status.state() == kv::v1::NODE_STATE_DECIDING) Add({id + " is starting", kWait});
-    if (status.state() == kv::v1::NODE_STATE_FILLING) Add({id + " has not received all data yet", kWait});
-    if (status.state() == kv::v1::NODE_STATE_CATCHING_UP) Add({id + " is catching up", kWait});
+    if (status.state() == kv::v1::NODE_STATE_DECIDING) Add(section::kBehind, {id + " is starting", kWait});
+    if (status.state() == kv::v1::NODE_STATE_FILLING)
+      Add(section::kBehind, {id + " has not received all data yet", kWait});
+    if (status.state() == kv::v1::NODE_STATE_CATCHING_UP)
+      Add(section::kBehind, {id + " is catching up", kWait});
   }
 
   void FindDifferences() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (peer->health() != kv::v1::HEALTH_DIVERGED) continue;
-      Add({Enumerate({from, to}) + " have the same writes, but different data",
-           "A repair follows. If this lasts, search their logs for CONTENT_DAMAGED."});
+      Add(section::kDamage, {Enumerate({from, to}) + " have the same writes, but different data",
+                             "A repair follows. If this lasts, search their logs for CONTENT_DAMAGED."});
     }
     std::map<std::string, uint64_t> lags_ms;
     for (const auto& [from, to, peer] : cluster_.reports()) {
@@ -344,7 +375,8 @@ class FindingSearch {
       lag_ms = std::max({lag_ms, peer->lead_ms(), peer->lag_ms()});
     }
     for (const auto& [name, lag_ms] : lags_ms) {
-      Add({absl::StrCat(name, " is behind by ", Duration(lag_ms)),
+      Add(section::kBehind,
+          {absl::StrCat(name, " is behind by ", Duration(lag_ms)),
            cluster_.HasInjectedFaults()
                ? kClearFaults
                : "Wait for the catch-up. If the lag grows, check its disk and its processors."});
@@ -357,7 +389,7 @@ class FindingSearch {
   }
 
   void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
-    Add({witness.problem(), "Stop neither node, and see 'LamppostUnprotected' in docs/operations.md."});
+    Add(section::kWitness, {witness.problem(), "Stop neither node."});
   }
 
   void FindUnreadyFailover(const kv::v1::StatusResponse& status) {
@@ -366,24 +398,26 @@ class FindingSearch {
     NodeNames outside = cluster_.members();
     for (const std::string& name : pair.in_sync()) outside.erase(name);
     if (WaitsForPrimary(status)) {
-      Add({id + " has no primary yet", "If this lasts, see 'last change' in its 'lamppost status'."});
+      Add(section::kNoService,
+          {id + " has no primary yet", "If this lasts, see 'last change' in its 'lamppost status'."});
     } else if (status.state() == kv::v1::NODE_STATE_UNRESPONSIVE) {
-      Add({id + " is unresponsive", "Check its disk and its processors, and read its log."});
+      Add(section::kSlow, {id + " is unresponsive", "Check its disk and its processors, and read its log."});
     } else if (status.has_pair() && !outside.empty()) {
-      Add({WithVerb(outside, "is", "are") + " not in sync with the primary",
+      Add(section::kBehind,
+          {WithVerb(outside, "is", "are") + " not in sync with the primary",
            "If this lasts, check the disks, and see 'last change' in the primary's 'lamppost status'."});
     } else if (!pair.witness().problem().empty()) {
       AddWitnessProblem(pair.witness());
     } else if (status.state() != kv::v1::NODE_STATE_SERVING) {
-      Add({id + " is not ready yet", kWait});
+      Add(section::kBehind, {id + " is not ready yet", kWait});
     }
   }
 
   void FindImpairedPeers() {
     for (const std::string& name : cluster_.members()) {
       if (cluster_.AnswerOf(name) != nullptr || cluster_.SeemsFit(name)) continue;
-      Add({name + " is starting, or has a full disk or a damaged store",
-           "If this lasts, run 'lamppost health' at its host."});
+      Add(section::kBehind, {name + " is starting, or has a full disk or a damaged store",
+                             "If this lasts, run 'lamppost health' at its host."});
     }
   }
 
@@ -391,7 +425,8 @@ class FindingSearch {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (peer->clock_offset_ms() >= -kClockErrorMsMax && peer->clock_offset_ms() <= kClockErrorMsMax)
         continue;
-      Add({absl::StrCat("the wall clocks of ", Enumerate({from, to}), " differ by more than a second"),
+      Add(section::kClocks,
+          {absl::StrCat("the wall clocks of ", Enumerate({from, to}), " differ by more than a second"),
            "Check their time synchronization, because a clock that is ahead lets values expire early."});
     }
   }
@@ -401,17 +436,17 @@ class FindingSearch {
     for (const Report& report : cluster_.reports())
       differences.insert(report.peer->differences().begin(), report.peer->differences().end());
     if (differences.empty()) return;
-    Add({absl::StrCat("clients would notice a fail-over, because ", absl::StrJoin(differences, ", and ")),
-         "Give all nodes the same options and users before you stop one; see 'Change an option' in "
-         "docs/two-hosts.md.",
-         Verdict::Level::kNeedsAttention});
+    Add(section::kOptions,
+        {absl::StrCat("clients would notice a fail-over, because ", absl::StrJoin(differences, ", and ")),
+         "Give all nodes the same options and users before you stop one.", Verdict::Level::kNeedsAttention});
   }
 
   void FindLateBackup(const kv::v1::StatusResponse& status) {
     const kv::v1::BackupStatus& backup = status.backup();
     if (!backup.failed() && !backup.overdue()) return;
     const std::string& id = status.node_id();
-    Add({backup.failed() ? absl::StrCat("the latest backup of ", id, " has failed")
+    Add(section::kBackup,
+        {backup.failed() ? absl::StrCat("the latest backup of ", id, " has failed")
          : backup.has_saved()
              ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ", BackupTime(backup), ")")
              : absl::StrCat("the first backup of ", id, " is overdue"),
@@ -424,27 +459,29 @@ class FindingSearch {
 
   void FindWarnings(const kv::v1::StatusResponse& status) {
     const std::string& id = status.node_id();
-    const auto warn = [this](std::string text, std::string advice) {
-      Add({std::move(text), std::move(advice), Verdict::Level::kSafe});
+    const auto warn = [this](const char* section, std::string text, std::string advice) {
+      Add(section, {std::move(text), std::move(advice), Verdict::Level::kSafe});
     };
     if (!status.set_aside().empty()) {
-      warn(id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
-           "Check its disk, and run 'lamppost rescue'; see 'Damage' in docs/operations.md.");
+      warn(section::kDamage,
+           id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
+           "Check its disk, and run 'lamppost rescue'.");
     }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
-      warn(absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
+      warn(section::kFullDisk,
+           absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
                         ", but the disk of ", id, " has room for only ", RoundedByteSize(room_bytes)),
-           "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing; "
-           "see "
-           "'Eviction' in docs/redis.md.");
+           "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing.");
     }
     if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
-      warn(absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),
+      warn(section::kFullDisk,
+           absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),
                         " free)"),
            "Enlarge the volume, or delete keys.");
     }
     if (status.clock_lead_ms() > uint64_t{kClockErrorMsMax}) {
-      warn(absl::StrCat("the hybrid clock of ", id, " is ", Duration(status.clock_lead_ms()),
+      warn(section::kClocks,
+           absl::StrCat("the hybrid clock of ", id, " is ", Duration(status.clock_lead_ms()),
                         " ahead of its wall clock, so an earlier write can win"),
            "Check the time synchronization of all hosts.");
     }
@@ -547,7 +584,8 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   }
   if (cluster.answers().empty()) {
     const std::string text = absl::StrCat("no node answers (", asked->result.status.message(), ")");
-    verdict.findings = {{text, "Check --node, the nodes, and the network to them."}};
+    verdict.findings = {
+        {text, WithSection("Check --node, the nodes, and the network to them.", section::kDown)}};
     verdict.sentence = absl::StrCat("Not served: ", text, ".");
     return verdict;
   }
@@ -587,6 +625,18 @@ std::string FormatSentence(const Verdict& verdict, Colour colour) {
                       : verdict.level <= Verdict::Level::kUnsafe ? Style::kBusy
                                                                  : Style::kBad;
   return Styled(Printable(verdict.sentence), style, colour) + "\n";
+}
+
+// A node that is down explains the verdict, but the waiting node is the emergency.
+std::string NextStep(const Verdict& verdict) {
+  if (verdict.findings.empty()) return "";
+  const std::string& advice = verdict.findings.front().advice;
+  const bool awaits_peer =
+      verdict.serving.empty() && !verdict.waiting.empty() && absl::StrContains(advice, section::kDown);
+  return Printable(awaits_peer ? WithSection("Bring the other node back, or else force this one.",
+                                             section::kNoService)
+                               : advice) +
+         "\n";
 }
 
 std::string FormatVerdict(const Verdict& verdict, Colour colour) {

@@ -1,5 +1,5 @@
 // Decides whether a cluster serves its application, and whether it is safe. `health`, `status` and the
-// console all show this verdict; docs/operations.md#health states its rules.
+// console all show this verdict; docs/reference/health.md states its rules.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_VERDICT_H_
@@ -54,6 +54,8 @@ std::string BackupTime(const kv::v1::BackupStatus& backup);
 ExitCode ExitCodeOf(const Verdict& verdict);
 // Returns the sentence as a line.
 std::string FormatSentence(const Verdict& verdict, Colour colour);
+// Returns a line with the advice for the most urgent finding, or an empty text.
+std::string NextStep(const Verdict& verdict);
 // Returns lines with the sentence, its advice, and the further findings.
 std::string FormatVerdict(const Verdict& verdict, Colour colour);
 // {"served", "safe", "sentence", "findings": [{"text", "advice", "danger"}, …], "serving", "waiting"}

@@ -143,7 +143,16 @@ TEST_F(VerdictTest, NamesEachCutOnce) {
   const Verdict verdict = JudgeCluster({a, b, Answer('C', "AB", "", kLost)});
   EXPECT_EQ(FormatVerdict(verdict, Colour::kOff),
             "Served, but not safe: C is cut off from A and B; A, B and C serve.\n"
-            "Check the network and the firewall between them.\n");
+            "Check the network and the firewall between them. "
+            "See docs/pair/troubleshooting.md#the-link-is-cut.\n");
+}
+
+TEST_F(VerdictTest, TheNextStepDependsOnWhetherTheRemainingNodeServes) {
+  EXPECT_EQ(NextStep(JudgeCluster({Answer('A', "B", in_sync_), Answer('B', "A", in_sync_)})), "");
+  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", Pair("primary: 'A' in_sync: 'A'"), kLost)})),
+              ::testing::EndsWith("troubleshooting.md#a-node-is-down.\n"));
+  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""), kLost)})),
+              ::testing::EndsWith("troubleshooting.md#no-node-serves.\n"));
 }
 
 TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {

@@ -1,4 +1,4 @@
-// The exit codes of the command, as documented in docs/cli.md.
+// The exit codes of the command, as documented in docs/reference/cli.md.
 #ifndef LAMPPOST_CLIENTS_CLI_IO_EXIT_CODE_H_
 #define LAMPPOST_CLIENTS_CLI_IO_EXIT_CODE_H_
 

@@ -1,4 +1,4 @@
-// Converts messages to the JSON in docs/cli.md, and parses JSON input. Pure.
+// Converts messages to the JSON in docs/reference/cli.md, and parses JSON input. Pure.
 //
 // Administrative commands print protobuf's JSON. The other commands print a shorter form. There, Lamport
 // times are numbers, because neither kind of clock reaches 2^53. Incarnations exceed 2^53 and are therefore
@@ -53,8 +53,8 @@ Json ErrorJson(const absl::Status& status);
 // {"key", the value as for AddValue, "version", and "expires_at" if the key expires}
 Json EntryJson(const kv::v1::KeyValue& entry);
 
-// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, elements, or a
-// change of the expiry, of a map or of a set, with an optional condition.
+// Parses a line of `write`, as described in docs/reference/cli.md: a put, an increment, a deletion, elements,
+// or a change of the expiry, of a map or of a set, with an optional condition.
 //
 // INVALID_ARGUMENT describes the error. Rejects unknown members, which may be misspelt, but ignores the
 // additional members that `get`, `scan` and `watch` print.

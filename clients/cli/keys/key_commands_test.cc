@@ -1,4 +1,4 @@
-// Golden outputs of the formats that docs/cli.md promises, byte for byte.
+// Golden outputs of the formats that docs/reference/cli.md promises, byte for byte.
 #include "clients/cli/keys/key_commands.h"
 
 #include <gmock/gmock.h>

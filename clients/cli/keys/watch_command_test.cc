@@ -75,7 +75,7 @@ TEST_F(EventCommandTest, ReportsTheExitCodeOrSignalOfAFailedCommand) {
 
 }  // namespace
 
-// Golden outputs of `watch` in the formats that docs/cli.md promises, byte for byte.
+// Golden outputs of `watch` in the formats that docs/reference/cli.md promises, byte for byte.
 namespace {
 
 kv::v1::WatchEvent ExampleEvent(const std::string& key) {

@@ -152,7 +152,7 @@ class Planner {
     if (before->Command() == layout_.Command()) return absl::OkStatus();
     return Refusal("this host is already set up with '", command_before,
                    "', and setup can only add the witness, or replace one other host at a time; for other "
-                   "changes, see docs/operations.md");
+                   "changes, see docs/pair/keep-running.md");
   }
 
   absl::Status CheckOptions() {
@@ -206,7 +206,8 @@ class Planner {
     const absl::Status status =
         CheckPort(self_.address.port, "Stop it, or name another port at all hosts, as in HOST:8100");
     if (!status.ok() || self_.is_witness() || layout_.redis_port == 0) return status;
-    return CheckPort(layout_.redis_port, "If that is your Redis, move it first: see docs/two-hosts.md");
+    return CheckPort(layout_.redis_port,
+                     "If that is your Redis, move it first: see docs/pair/set-up.md#move-from-a-redis");
   }
 
   absl::StatusOr<bool> IsListening(const Server& server) {
@@ -346,7 +347,7 @@ class Planner {
     if (!users.ok())
       return Refusal("cannot use ", present ? kAccessPath : "--user", ": ", users.status().message());
     if (password.empty() || users->FindByToken(password) != nullptr) return absl::OkStatus();
-    return Refusal(kAccessPath, " already has another password; to replace it, see docs/security.md");
+    return Refusal(kAccessPath, " already has another password; to replace it, see docs/pair/credentials.md");
   }
 
   absl::Status ComposeSettings() {

@@ -114,7 +114,7 @@ class RestorePlanner {
 }  // namespace
 
 absl::StatusOr<RestorePlan> PlanRestore(const RestoreRequest& request, SetupHost* host) {
-  constexpr char kByHand[] = "see 'Return all nodes to a backup by hand' in docs/operations.md";
+  constexpr char kByHand[] = "see docs/reference/cluster.md#return-all-nodes-to-a-backup-by-hand";
   const absl::StatusOr<std::optional<Installation>> found = FindInstallation(host);
   if (!found.ok()) return Refusal("'lamppost setup' has not installed the node of this host; ", kByHand);
   if (!*found) return Refusal("this host is not set up yet; add --restore FILE to its 'lamppost setup'");

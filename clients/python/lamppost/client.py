@@ -115,7 +115,8 @@ class Client:
 
     nodes: lamppost-kv, as a list or as "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, in the same way; several
     servers must share a request store. One of the two is enough. An operation goes to the first address that works, and
-    is repeated at the next one when it fails, for timeout_s at most. credentials: for TLS; see docs/clients.md.
+    is repeated at the next one when it fails, for timeout_s at most. credentials: for TLS; see
+    docs/reference/clients.md.
 
     session: lets operations read their own writes at every node. The `session` of a single operation replaces it.
 

@@ -12,7 +12,7 @@ class Error(Exception):
         self, message: str, reason: str = "", request_id: str = "", code: Optional[grpc.StatusCode] = None, node: str = ""
     ):
         super().__init__(message)
-        self.reason = reason  # As in docs/api.md, such as KEY_EMPTY; "" if no server has given one.
+        self.reason = reason  # As in docs/reference/api.md, such as KEY_EMPTY; "" if no server has given one.
         self.request_id = request_id  # Of a write or a function call; "" if it needed a new one and was never sent.
         self.code = code
         self.node = node  # The address that was used last.
@@ -30,7 +30,7 @@ class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
     function then starts at most once. A node that already has the write does not apply it again, but another may. An
     increment counts once, because its retry goes only to the node that may have it. At a pair, a retry may go to either
-    node; see "Retries" in docs/clients.md.
+    node; see "Retries" in docs/reference/clients.md.
 
     With a reason such as CONDITION_FAILED or WRONG_TYPE, one node may have applied the write, and another node has then
     rejected the retry. Read the key to find out."""

@@ -1,4 +1,4 @@
-// The Redis port of a node (docs/redis.md). One thread serves all connections, as Driver::route
+// The Redis port of a node (docs/reference/redis.md). One thread serves all connections, as Driver::route
 // demands: it runs their commands, passes them on to the primary, or lets them wait. See net/port.h.
 //
 // Thread-safe, except that Start and Drain belong to one thread.

@@ -55,7 +55,8 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
   using Readiness = ServiceNotices::Readiness;
   switch (state) {
     case NodeState::kDecidingIncarnation:
-      return notices->Alive(Readiness::kNotYet, now_ms, "asking the other members about its incarnation");
+      return notices->Alive(Readiness::kNotYet, now_ms,
+                            "asking the other members whether its data is current");
     case NodeState::kFilling:
       return notices->Alive(Readiness::kNotYet, now_ms,
                             "copying all data from a peer; accepting only writes");

@@ -1,5 +1,5 @@
-// The snapshot file: the complete store at one moment, with checksums. docs/on-disk-format.md specifies the
-// format.
+// The snapshot file: the complete store at one moment, with checksums. docs/internals/on-disk-format.md
+// specifies the format.
 #ifndef LAMPPOST_SERVICES_KV_SNAPSHOT_SNAPSHOT_FILE_H_
 #define LAMPPOST_SERVICES_KV_SNAPSHOT_SNAPSHOT_FILE_H_
 

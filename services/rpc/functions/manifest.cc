@@ -92,7 +92,7 @@ class Reader {
   absl::Status Finish() const {
     if (left_.empty()) return status_;
     return Invalid(absl::StrCat("\"", absl::Utf8SafeCHexEscape(left_.begin().key()),
-                                "\" is unknown; docs/functions.md lists all members"));
+                                "\" is unknown; docs/reference/functions.md lists all members"));
   }
 
  private:

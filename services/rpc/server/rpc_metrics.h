@@ -1,4 +1,4 @@
-// The metrics of a function server, collected at each scrape. docs/metrics.md lists them.
+// The metrics of a function server, collected at each scrape. docs/reference/metrics.md lists them.
 #ifndef LAMPPOST_SERVICES_RPC_SERVER_RPC_METRICS_H_
 #define LAMPPOST_SERVICES_RPC_SERVER_RPC_METRICS_H_
 

@@ -1,4 +1,5 @@
-// The short form of FunctionService.Call, for clients with only a socket (docs/api.md#the-short-form):
+// The short form of FunctionService.Call, for clients with only a socket
+// (docs/reference/api.md#the-short-form):
 //
 //   {"request_id": 7, "method": "add", "params": [5, 7]}
 //   {"request_id":7,"result":12,"clock":4}

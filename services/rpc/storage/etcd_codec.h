@@ -1,9 +1,9 @@
 // Converts operations into etcd transactions, and their responses into answers. Each operation is a single
 // transaction, so it is atomic, and durable once answered.
 //
-// Keys below /lamppost/rpc/NAME/ (docs/on-disk-format.md): records/ID, owners/NAME, expiry_bounds/MS,
-// clock, reservations, format. The revision of a record is etcd's mod_revision, which
-// is never reused.
+// Keys below /lamppost/rpc/NAME/ (docs/internals/on-disk-format.md): records/ID, owners/NAME,
+// expiry_bounds/MS, clock, reservations, format. The revision of a record is etcd's mod_revision, which is
+// never reused.
 //
 // Pure; thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_

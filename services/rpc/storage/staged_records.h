@@ -1,8 +1,8 @@
 // Request records over a kv::Storage. Applies operations in order to the stored and staged records; a commit
 // makes all staged changes durable at once.
 //
-// Layout (docs/on-disk-format.md): meta has `format`, `state` (clock limit, revision) and an expiry bound for
-// each day. data maps the 16 bytes of an id to the record's revision and value.
+// Layout (docs/internals/on-disk-format.md): meta has `format`, `state` (clock limit, revision) and an expiry
+// bound for each day. data maps the 16 bytes of an id to the record's revision and value.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_STORAGE_STAGED_RECORDS_H_

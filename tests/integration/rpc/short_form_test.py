@@ -1,4 +1,4 @@
-"""Calls in the short form (docs/api.md) at a real lamppost-rpc, and how `lamppost calls` lists their attempts."""
+"""Calls in the short form (docs/reference/api.md) at a real server, and how `lamppost calls` lists their attempts."""
 
 import http.client
 import json

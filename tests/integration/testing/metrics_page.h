@@ -1,4 +1,4 @@
-// Compares docs/metrics.md with the metrics that a server exports.
+// Compares docs/reference/metrics.md with the metrics that a server exports.
 #ifndef LAMPPOST_TESTS_INTEGRATION_TESTING_METRICS_PAGE_H_
 #define LAMPPOST_TESTS_INTEGRATION_TESTING_METRICS_PAGE_H_
 
@@ -26,7 +26,7 @@ struct DocumentedMetric {
 inline std::map<std::string, DocumentedMetric> DocumentedMetricsOf(const std::string& program) {
   std::map<std::string, DocumentedMetric> documented;
   bool is_in_section = false;
-  for (const absl::string_view line : absl::StrSplit(ReadFile("docs/metrics.md"), '\n')) {
+  for (const absl::string_view line : absl::StrSplit(ReadFile("docs/reference/metrics.md"), '\n')) {
     if (absl::StartsWith(line, "## ")) is_in_section = line == "## Both servers" || line == "## " + program;
     if (!is_in_section || !absl::StartsWith(line, "- `")) continue;
     const std::vector<absl::string_view> spans = absl::StrSplit(line, '`');
@@ -43,11 +43,11 @@ inline std::map<std::string, DocumentedMetric> DocumentedMetricsOf(const std::st
 // each family has a help text.
 inline void ExpectDocumentedMetrics(const Metrics& metrics, const std::string& program) {
   const std::map<std::string, DocumentedMetric> documented = DocumentedMetricsOf(program);
-  EXPECT_GT(documented.size(), 20u) << "docs/metrics.md has no list for " << program;
+  EXPECT_GT(documented.size(), 20u) << "docs/reference/metrics.md has no list for " << program;
   for (const auto& [name, type] : metrics.types) {
     const auto it = documented.find(name);
     if (it == documented.end()) {
-      ADD_FAILURE() << program << " serves " << name << ", which is not in docs/metrics.md";
+      ADD_FAILURE() << program << " serves " << name << ", which is not in docs/reference/metrics.md";
       continue;
     }
     EXPECT_EQ(type, it->second.type) << name;

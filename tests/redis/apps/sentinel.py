@@ -1,4 +1,4 @@
-"""A client for sentinel_clients_test.py. Its eight threads use the set-up of docs/failover.md, from $SET_UP."""
+"""A client for sentinel_clients_test.py. Its eight threads use the set-up of docs/pair/connect.md, from $SET_UP."""
 
 import os
 import sys

@@ -34,7 +34,7 @@ class SentinelClientsTest(ApplicationTest):
                     "ioredis": [*node_js, "ioredis"], "node-redis": [*node_js, "node-redis"],
                     "go-redis": [os.environ["REDIS_GO"]], "Predis": ["php", HERE / "sentinel.php"],
                     "Lettuce": [*java, "lettuce"], "Jedis": [*java, "jedis"], "Redisson": [*java, "redisson"]}
-        page = pathlib.Path("docs/failover.md").read_text()
+        page = pathlib.Path("docs/pair/connect.md").read_text()
         [set_up] = re.findall(r"(?ms)^```python\n(import threading.*?)^```", page)
         self.counters = []
         for name, words in programs.items():

@@ -1,4 +1,4 @@
-// The rules of docs/merging.md#counters.
+// The rules of docs/reference/merging.md#counters.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_COUNTERS_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_COUNTERS_H_
 

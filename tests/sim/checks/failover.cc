@@ -15,7 +15,7 @@
 namespace lamppost::sim {
 namespace {
 
-// As docs/redis.md defines the size of the keys.
+// As docs/reference/redis.md defines the size of the keys.
 constexpr uint64_t kBytesForARecord = 64;
 
 // An element counts with its stored value, which can include increments that a merge has ended.

@@ -1,4 +1,4 @@
-// The further promises of a pair. The numbers are those of docs/guarantees.md.
+// The further promises of a pair. The numbers are those of docs/reference/guarantees.md.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_FAILOVER_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_FAILOVER_H_
 

@@ -1,6 +1,6 @@
-// The fences (docs/protocol.md): a node rejects messages from an old incarnation of the sender, and messages
-// for another incarnation of itself. It skips versions that its version vector covers, so it counts no
-// conflict twice.
+// The fences (docs/internals/protocol.md): a node rejects messages from an old incarnation of the sender, and
+// messages for another incarnation of itself. It skips versions that its version vector covers, so it counts
+// no conflict twice.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_FENCES_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_FENCES_H_
 

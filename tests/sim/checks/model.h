@@ -1,4 +1,4 @@
-// The rules of docs/merging.md: values, expiries and conditions.
+// The rules of docs/reference/merging.md: values, expiries and conditions.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_MODEL_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_MODEL_H_
 

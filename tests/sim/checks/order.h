@@ -10,7 +10,8 @@
 
 namespace lamppost::sim {
 
-// I3: merging is commutative, associative and idempotent. Checked with versions of the same key from the run.
+// I3: the choice of the last writer is commutative, associative and idempotent. Checked with versions of the
+// same key from the run.
 class MergeLaws : public Check {
  public:
   MergeLaws(const Facts* facts, Findings* findings) : Check("I3", facts, findings) {}

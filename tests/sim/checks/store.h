@@ -12,9 +12,9 @@
 
 namespace lamppost::sim {
 
-// The replication invariant (docs/protocol.md): a node whose version vector covers a write has that write or
-// a higher version of its key, unless the tombstone was collected. I5 follows from it once the nodes have
-// converged.
+// The replication invariant (docs/internals/protocol.md): a node whose version vector covers a write has that
+// write or a higher version of its key, unless the tombstone was collected. I5 follows from it once the nodes
+// have converged.
 class VersionVectorInvariant : public Check {
  public:
   VersionVectorInvariant(const Facts* facts, Findings* findings)
@@ -34,11 +34,11 @@ class AcknowledgedWritesSurvive : public Check {
   void OnEnd() override;
 };
 
-// Batches are whole (docs/protocol.md): a node that serves reads and has one version of a batch also has the
-// others, or higher ones. Until its version vector covers the batch, it may lack a key that a higher version
-// has replaced, or that a full Sync had not yet brought to the node that passed the batch on, or that was
-// lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a full node,
-// or the first keys of a repair (repair_of_an_interrupted_catch_up.plan).
+// Batches are whole (docs/internals/protocol.md): a node that serves reads and has one version of a batch
+// also has the others, or higher ones. Until its version vector covers the batch, it may lack a key that a
+// higher version has replaced, or that a full Sync had not yet brought to the node that passed the batch on,
+// or that was lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a
+// full node, or the first keys of a repair (repair_of_an_interrupted_catch_up.plan).
 class BatchesAreWhole : public Check {
  public:
   BatchesAreWhole(const Facts* facts, Findings* findings)

@@ -14,8 +14,8 @@ END
   chmod +x "$1"
 }
 
-# Runs the section "C++" of docs/clients.md. The options below only select the compiler and the cache, and hide the
-# libraries. REQUIRES: the programs are built, and the caller is a subshell.
+# Runs the section "C++" of docs/reference/clients.md. The options below only select the compiler and the cache, and
+# hide the libraries. REQUIRES: the programs are built, and the caller is a subshell.
 cpp_example() {
   local bin work options path=$PATH
   bin=$(bazel_bin)
@@ -41,7 +41,7 @@ exec env $(printf '%q ' "PATH=$path" "${_bazel[@]}") \\
 END
   chmod +x "$work/bin/bazel"
   TEST_TMPDIR=$work PATH=$work/bin:$PATH tests/docs/docs_test.sh --check-output "$bin/services/kv/server/lamppost-kv" \
-    "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d 'docs/clients.md#C++'
+    "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d 'docs/reference/clients.md#C++'
 
   cd "$work/again" || return
   # The headers of the hidden libraries are still installed. GCC lists each header that it has read.

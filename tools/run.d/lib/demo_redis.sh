@@ -91,5 +91,5 @@ scenario_redis_cut() {
     redis "$node" '(nil)' GET session:4f1c
   done
   tell 'Every increment counts, and the renewal has not undone the logout.'
-  tell 'Neither would a SET of the unchanged session with a new expiry; see docs/merging.md.'
+  tell 'Neither would a SET of the unchanged session with a new expiry; see docs/reference/merging.md.'
 }

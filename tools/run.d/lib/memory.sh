@@ -24,7 +24,7 @@ compilers_that_fit() {
   swap=$(_mib_of SwapTotal)
   ((memory + swap >= _compiler_mib + _others_mib)) ||
     die "cannot build with $((memory + swap)) MiB of memory and swap, because the compiler would be killed.
-Use a machine with 4 GiB, add swap, or install a package that another machine has built (docs/packages.md)."
+Use a machine with 4 GiB, add swap, or install a package that another machine has built (docs/pair/packages.md)."
   count=$(((memory - _others_mib) / _compiler_mib))
   ((count <= $(nproc))) || count=$(nproc)
   echo $((count > 1 ? count : 1))

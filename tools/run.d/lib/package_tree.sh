@@ -18,12 +18,12 @@ _write_man_page() {
     _write "$tree/share/man/man$section/$program.$section"
 }
 
-# _add_pages_and_protos SHARE: messages cite pages by their paths in the source tree, such as docs/redis.md. The folder
-# SHARE/doc/lamppost has the same layout, so that these paths and the links between the pages work there, too.
+# _add_pages_and_protos SHARE: messages cite pages by their paths in the source tree, such as docs/labs/lab.md. The
+# folder SHARE/doc/lamppost has the same layout, so that these paths and the links between the pages work there, too.
 _add_pages_and_protos() {
   local share=$1 documents=$1/doc/lamppost
   install -D -t "$documents" "$LAMPPOST_TOP"/{LICENSE,{README,ARCHITECTURE,CHANGELOG,CONTRIBUTING,SECURITY}.md}
-  install -D -t "$documents/docs" "$LAMPPOST_TOP"/docs/*.{md,png,svg}
+  (cd "$LAMPPOST_TOP" && find docs -type f ! -name BUILD.bazel -exec install -D {} "$documents/{}" \;)
   # Builds of clients need the protos, so they are outside of doc, which minimal systems omit.
   (cd "$LAMPPOST_TOP" && find proto -name '*.proto' -exec install -D {} "$share/lamppost/{}" \;)
   ln -s ../../lamppost/proto "$documents/proto"

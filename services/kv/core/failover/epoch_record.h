@@ -1,4 +1,4 @@
-// The stored state of Failover, under kEpochKey. docs/on-disk-format.md has its bytes.
+// The stored state of Failover, under kEpochKey. docs/internals/on-disk-format.md has its bytes.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_

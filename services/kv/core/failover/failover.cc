@@ -367,7 +367,7 @@ void Failover::Follow(const Contact& peer, bool is_new) {
 void Failover::StepAs(Primary* primary) {
   if (state_.leader != replica_->me()) {
     is_admitted_ = false;
-    return BecomeWaiting("it has started a new incarnation");
+    return BecomeWaiting("its store has taken a new name");
   }
   if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) {
     is_admitted_ = false;
@@ -605,7 +605,7 @@ void Failover::ServeAlone() {
   } else if (record_.is_forced) {
     BecomePrimary("an operator has forced it");
   } else if (state_.role == Role::kReplica) {
-    BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but has no claim"));
+    BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but may not serve alone"));
   } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replica_->member_count() == 1) {
     BecomePrimary(election_reason_);
   } else {
@@ -618,7 +618,7 @@ void Failover::ServeAlone() {
         "serves alone, because an operator has forced it; the other node may return only with an empty disk",
         Severity::kWarning);
   } else if (witness_) {
-    report_.Say("serves alone, because the witness has granted its claim");
+    report_.Say("serves alone, because the witness has agreed");
   }
   record_.is_forced &= witness_.has_value();
 }

@@ -1,7 +1,7 @@
 // Makes one or two nodes a pair: elects their primary, fences and undoes the writes of a former
 // one, and hands over. A node serves without its peer only with a *claim*, which a witness grants
-// (witness.h), or else the node's own timer. docs/guarantees.md has the promises, and docs/protocol.md the
-// rules.
+// (witness.h), or else the node's own timer. docs/reference/guarantees.md has the promises, and
+// docs/internals/protocol.md the rules.
 //
 // | role      | becomes   | when                                                                |
 // | any other | Follower  | it reaches a primary                                                |

@@ -141,7 +141,7 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
   if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
   if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";
-  if (why.empty()) why = "its claim at the witness has not succeeded yet";
+  if (why.empty()) why = "the witness has not let it serve alone yet";
   const bool may_be_off = detector_.peer() == nullptr && !detector_.IsPeerBusy();
   return absl::StrCat(
       "may not serve clients without the other node: ", why,

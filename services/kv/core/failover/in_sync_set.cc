@@ -154,7 +154,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
   if (contact.state().service_level == ServiceLevel::kUnready && state() == State::kInSync)
     return "lacks data";
   if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
-    return follower_.is_late ? "answers too late to renew the lease" : kSilent;
+    return follower_.is_late ? "answers too late to confirm the primary" : kSilent;
   const Peer& peer = replica_.peers()[contact.index];
   // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.
   if (state() == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)

@@ -1,4 +1,4 @@
-// Slows the Redis clients of a primary down while they write faster than its peer can catch up.
+// Slows the clients of a primary down while they write faster than its peer can catch up.
 //
 // Suppose that the link carries 250 kB/s, and the clients write 1 MB/s. An in-sync replica slows them down,
 // because their replies wait for it. A replica that has restarted would fall ever further behind. So once its

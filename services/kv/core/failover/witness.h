@@ -1,5 +1,5 @@
 // One node's dealings with the witness: it watches the record, claims the right to serve alone, and releases
-// that right. docs/protocol.md explains the rules.
+// that right. docs/internals/protocol.md explains the rules.
 //
 // The record names the *stores* that have every acknowledged write. Each write of the record is conditional
 // on the version that the node has just read. This is the configuration manager of W. Lin et al., "PacificA:

@@ -3,7 +3,7 @@
 //
 // Each chunk covers a range of keys completely, and the ranges of consecutive chunks are adjacent. So the
 // receiver knows after each chunk up to which key it is complete, and an interrupted full Sync can continue
-// from there on a newer snapshot (docs/protocol.md, "Full Sync").
+// from there on a newer snapshot (docs/internals/protocol.md, "Full Sync").
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_FULL_SYNC_H_

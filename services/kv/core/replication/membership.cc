@@ -452,9 +452,10 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   }
   if (answer.cluster_id.IsForeignTo(own_.cluster_id)) {
     NoteForeignSeed(*peer);
-    return refuse(absl::StrCat("the peer's data belongs to the cluster with the id ",
-                               answer.cluster_id.ToHex(), ", but this node's to ", own_.cluster_id.ToHex(),
-                               "; check --peers, and see 'A node of another cluster' in docs/operations.md"));
+    return refuse(
+        absl::StrCat("the peer's data belongs to the cluster with the id ", answer.cluster_id.ToHex(),
+                     ", but this node's to ", own_.cluster_id.ToHex(),
+                     "; check --peers, and see docs/pair/troubleshooting.md#the-nodes-reject-each-other"));
   }
   // Suppose that a member's address leads to a foreign node whose id is still provisional. It may know
   // another process with this node's id, or none. A member with a new disk would not say so.

@@ -48,7 +48,7 @@ std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes);
 // Whether to remove a member that is responding.
 enum class Removal { kIfAway, kForced };
 
-// How far a node may clean up without its peers; docs/protocol.md has the rules for absent members.
+// How far a node may clean up without its peers; docs/internals/protocol.md has the rules for absent members.
 enum class Authority {
   kNone,    // It may be cut off from a peer that serves in its place, so it always waits.
   kShared,  // Its peers may serve, too. It gives up the absent ones if it lacks room.

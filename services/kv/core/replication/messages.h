@@ -1,5 +1,5 @@
 // The messages between replicas. The server's sync_codec.h converts them to and from protobuf messages.
-// docs/protocol.md explains the protocol.
+// docs/internals/protocol.md explains the protocol.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_MESSAGES_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_MESSAGES_H_
 

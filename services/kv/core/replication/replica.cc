@@ -188,7 +188,7 @@ absl::Status Replica::Load() {
     return Precondition(
         reasons::kFormatUnknown,
         absl::StrCat("the data has format ", **format, ", but this software reads format ", kFormatVersion,
-                     "; install the release that wrote it, and see 'Upgrade' in docs/two-hosts.md"));
+                     "; install the release that wrote it, and see docs/pair/keep-running.md#upgrade"));
   }
   absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
   if (!identity_bytes.ok()) return identity_bytes.status();

@@ -12,7 +12,7 @@
 // replica, opened on it, can continue. The first group takes no inputs; it makes the first counters
 // available.
 //
-// docs/protocol.md describes the replication protocol.
+// docs/internals/protocol.md describes the replication protocol.
 //
 // Not thread-safe, except for the clock. Times are milliseconds of a monotonic clock with any zero.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_

@@ -3,7 +3,7 @@
 // The index is local to a node, and derived from the versions of the elements. Reads need nothing else, so
 // they pass neither tombstones nor deleted elements. It is one PageTree, whose keys begin with a
 // *generation*. A new generation empties the index at once; the entries of older ones are *stale* until a
-// sweep has looked at their elements. docs/on-disk-format.md specifies the bytes.
+// sweep has looked at their elements. docs/internals/on-disk-format.md specifies the bytes.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_INDEX_H_

@@ -1,5 +1,5 @@
 // The records of the conflict ledger. They are stored under system keys and replicate and merge like all
-// others, so every node lists the same conflicts. docs/on-disk-format.md specifies the format.
+// others, so every node lists the same conflicts. docs/internals/on-disk-format.md specifies the format.
 //
 // Every node at which two concurrent versions meet writes an entry, in the same batch that drops the loser.
 // The entry's key is derived from the loser, so the entries of several nodes for one loser merge into one.

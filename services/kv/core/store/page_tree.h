@@ -6,7 +6,7 @@
 // rewrites a page at each level. Any other change usually rewrites only its leaf.
 //
 // A large entry has a record of its own, so no page grows with the size of a key or value. The owner stores
-// the root. docs/on-disk-format.md specifies the bytes.
+// the root. docs/internals/on-disk-format.md specifies the bytes.
 //
 // Pure; not thread-safe, even for reads.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_PAGE_TREE_H_

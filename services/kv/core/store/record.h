@@ -1,5 +1,5 @@
 // Encodes the replica's records, except for versions (record_codec.h) and the log (write_log.h).
-// docs/on-disk-format.md specifies them. Any change of the bytes requires a new kFormatVersion.
+// docs/internals/on-disk-format.md specifies them. Any change of the bytes requires a new kFormatVersion.
 //
 // Decoding never trusts its input: anything that does not parse to the last byte is DATA_LOSS.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_H_

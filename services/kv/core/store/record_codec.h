@@ -1,4 +1,4 @@
-// The stored form of a version, its *record*. docs/on-disk-format.md specifies the bytes.
+// The stored form of a version, its *record*. docs/internals/on-disk-format.md specifies the bytes.
 //
 // A record names origins by their numbers in the store's dictionary, and replaces the finished incarnations
 // in its causal context by one number, the floor. So its size does not depend on the age of the cluster.

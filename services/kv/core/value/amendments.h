@@ -1,4 +1,4 @@
-// Bases and their amendments: the rules of docs/protocol.md for the version of a client's key.
+// Bases and their amendments: the rules of docs/internals/protocol.md for the version of a client's key.
 //
 // A Put or Delete of a string is a base, and an ordinary version. An increment, a change of the expiry, the
 // header of a collection and the removal of an expired value are versions that also hold the base that they
@@ -53,7 +53,7 @@ struct Amendments {
   uint64_t ExpiresUnixMs() const;
 };
 
-// docs/on-disk-format.md specifies the bytes.
+// docs/internals/on-disk-format.md specifies the bytes.
 std::string EncodeAmendments(const Amendments& amendments);
 // Returns nothing if the bytes are invalid, or name a write above counter_max.
 std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t counter_max);

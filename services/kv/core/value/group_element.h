@@ -7,7 +7,7 @@
 // - A write of them is no addition (amendments.h). It neither revives a deleted stream nor wakes its readers.
 // - WATCH, notifications, the ledger and the limit of the live data ignore such a write.
 //
-// docs/on-disk-format.md specifies the bytes. Pure and thread-safe.
+// docs/internals/on-disk-format.md specifies the bytes. Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_GROUP_ELEMENT_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_GROUP_ELEMENT_H_
 

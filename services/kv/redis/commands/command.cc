@@ -106,7 +106,7 @@ bool Subcommand::Is(absl::string_view name, int arity) {
 std::string Subcommand::Error() const {
   if (has_wrong_arity_) return WrongArity(absl::AsciiStrToLower(absl::StrCat(request_[0], "|", request_[1])));
   return absl::StrCat("ERR unknown subcommand '", request_[1].substr(0, 128),
-                      "' (not supported by Lamppost; docs/redis.md lists the supported commands)");
+                      "' (not supported by Lamppost; docs/reference/redis.md lists the supported commands)");
 }
 
 std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm form, int64_t least) {

@@ -78,9 +78,9 @@ void RunInScript(const Call& call, bool is_read_only, int* database, Request req
   constexpr size_t kMonitoredBytesMax = size_t{1} << 20;
   const Command* const found = call.environment().commands.Find(request[0]);
   if (found == nullptr) {
-    return reply->Error(
-        absl::StrCat("ERR Unknown Redis command called from script ('", request[0].substr(0, 128),
-                     "' is not supported by Lamppost; docs/redis.md lists the supported commands)"));
+    return reply->Error(absl::StrCat(
+        "ERR Unknown Redis command called from script ('", request[0].substr(0, 128),
+        "' is not supported by Lamppost; docs/reference/redis.md lists the supported commands)"));
   }
   const Command& command = *found;
   if (const char* const rejection = RejectionInScript(command, request, call.context.rights, is_read_only)) {

@@ -34,7 +34,7 @@ std::string UnknownCommand(const Request& request) {
     absl::StrAppend(&arguments, "'", shown(request[i], kShownBytesMax - arguments.size()), "' ");
   return absl::StrCat("ERR unknown command '", shown(request[0], kShownBytesMax),
                       "', with args beginning with: ", arguments,
-                      "(not supported by Lamppost; docs/redis.md lists the supported commands)");
+                      "(not supported by Lamppost; docs/reference/redis.md lists the supported commands)");
 }
 
 // Returns the error with which a command is rejected before it runs or is queued.

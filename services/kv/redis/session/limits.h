@@ -1,4 +1,4 @@
-// The limits of a Redis port. docs/redis.md explains them for users.
+// The limits of a Redis port. docs/reference/redis.md explains them for users.
 //
 // A client meets only two of them: the memory of a command, and its time. All others decide when a session
 // lets other clients have their turn.

@@ -1,4 +1,5 @@
-// One client of the Sentinel port, from its requests to their replies (docs/failover.md). It knows no socket.
+// One client of the Sentinel port, from its requests to their replies (docs/reference/failover.md). It knows
+// no socket.
 //
 // Both nodes name the primary as the master, and list each other as a sentinel. Some clients replace their
 // own list by that answer, so it never leaves the other node out, or marks it as down. There are no replicas

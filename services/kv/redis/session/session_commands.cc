@@ -345,7 +345,7 @@ void SetSettings(const SessionCall& call) {
     return ChangeSetting(&call.hub, name, request[changes[0] + 1], &call.reply);
   call.reply.Error(
       "ERR CONFIG SET can change only notify-keyspace-events, slowlog-log-slower-than and slowlog-max-len, "
-      "one at a time; use options of lamppost-kv, such as --redis-maxmemory (docs/redis.md)");
+      "one at a time; use options of lamppost-kv, such as --redis-maxmemory (docs/reference/redis.md)");
 }
 
 void Config(const SessionCall& call) {

@@ -91,11 +91,11 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
       return Unfit("is a member of this cluster, or has the --id of one; use a third lamppost-kv");
   }
   if (!status.peers().empty())
-    return Unfit("has peers, so two nodes could win a claim; use a lamppost-kv without --peers");
+    return Unfit("has peers, so it could let both nodes serve; use a lamppost-kv without --peers");
   if (status.has_pair())
     return Unfit("belongs to a pair; use a lamppost-kv without --pair, --witness and --redis-port");
   if (status.durability() != v1::DURABILITY_SYNC)
-    return Unfit("runs with --durability interval, so it could forget a claim; restart it with sync");
+    return Unfit("runs with --durability interval, so it could forget a decision; restart it with sync");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
     return Unfit("rejects writes, because its disk is full; free some space there");
   if (status.write_refusal() != v1::WRITE_REFUSAL_UNSPECIFIED || !status.damage().empty())

@@ -61,8 +61,8 @@ struct ServerFacts {
   uint64_t bulk_bytes_max = 0;
 };
 
-// Converts the measurements into metrics, which docs/metrics.md lists. replica: null if the driver's thread
-// has not answered; the result then lacks its metrics. Pure.
+// Converts the measurements into metrics, which docs/reference/metrics.md lists. replica: null if the
+// driver's thread has not answered; the result then lacks its metrics. Pure.
 MetricFamilies NodeFamilies(const ReplicaFacts* replica, const ServerFacts& server);
 
 struct NodeMetricsOptions {
