@@ -49,6 +49,9 @@ def perform(cluster, block, nodes="ABC", witness=""):
             if re.search(r"(?m)^lamppost (restore|setup .*--(replace|restore))", lines):
                 output += cluster.host(node).converse(script, "Type yes to go on: ", "yes")
                 continue
+            if forced := re.search(r"(?m)^lamppost hand-over --force (\w+)$", lines):
+                output += cluster.host(node).converse(script, "surviving node to continue: ", forced[1])
+                continue
             if "--join" not in lines:
                 output += cluster.host(node).run(script)
                 continue

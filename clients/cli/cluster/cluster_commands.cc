@@ -208,7 +208,7 @@ Cell Faults(const kv::v1::StatusResponse& status) {
       Style::kBusy);
 }
 
-std::string Incarnation(const std::string& node_id, uint64_t incarnation) {
+std::string OriginText(const std::string& node_id, uint64_t incarnation) {
   return incarnation == 0 ? "not yet decided" : ToString(Origin{node_id, incarnation});
 }
 
@@ -402,7 +402,7 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   if (status.has_pair()) table.Add({Title("pair"), PairSummary(status)});
   if (status.pair().has_witness()) table.Add({Title("witness"), WitnessSummary(status.pair().witness())});
   if (!status.pair().detail().empty()) table.Add({Title("last change"), Printable(status.pair().detail())});
-  table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
+  table.Add({Title("origin"), OriginText(Printable(status.node_id()), status.incarnation())});
   table.Add({Title("clock"), ClockText(status)});
   table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
   table.Add({Title("keys"), absl::StrCat(status.keys())});
@@ -441,9 +441,8 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
 std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) {
   constexpr size_t kHashDigits = 8;  // Enough to compare the nodes by eye.
   TextTable table;
-  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("INCARNATION"), Title("CLOCK"),
-             Title("KEYS"), Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"),
-             Title("ADDRESS")});
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("ORIGIN"), Title("CLOCK"), Title("KEYS"),
+             Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"), Title("ADDRESS")});
   std::string notes;
   std::map<std::string, std::vector<std::string>> pair_views;  // With the nodes that share each.
   for (const NodeStatus& node : nodes) {
@@ -460,7 +459,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
     if (status.disk_nearly_full())
       absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
     table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),
-               absl::StrCat(Origin{"", status.incarnation()}.incarnation_number()), ClockText(status),
+               OriginText(Printable(status.node_id()), status.incarnation()), ClockText(status),
                absl::StrCat(status.keys()), absl::StrCat(status.tombstones()),
                RoundedByteSize(status.store_bytes()), Printable(status.content_hash().substr(0, kHashDigits)),
                absl::StrCat(status.stable()), node.address});

@@ -362,7 +362,7 @@ TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
       "node            A at h:1\n"
       "state           serving\n"
       "health          B is behind, http://h:3 is unreachable\n"
-      "incarnation     A.2\n"
+      "origin          A.2\n"
       "clock           120 (logical)\n"
       "version vector  A.2=119\n"
       "keys            3\n"
@@ -447,11 +447,11 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
   nodes[1].address = "h:2";
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
   EXPECT_EQ(FormatStatuses(nodes, Colour::kOff),
-            "NODE  STATE      HEALTH       INCARNATION  CLOCK          KEYS  TOMBSTONES  SIZE     HASH      "
+            "NODE  STATE      HEALTH       ORIGIN  CLOCK          KEYS  TOMBSTONES  SIZE     HASH      "
             "STABLE  ADDRESS\n"
-            "A     serving    B is behind  2            120 (logical)  3     1           1.5 KiB  01234567  "
+            "A     serving    B is behind  A.2     120 (logical)  3     1           1.5 KiB  01234567  "
             "100     h:1\n"
-            "?     no answer  unreachable  -            -              -     -           -        -         "
+            "?     no answer  unreachable  -       -              -     -           -        -         "
             "-       h:2\n"
             "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB and room to compact; "
             "delete keys, or enlarge the volume\n"

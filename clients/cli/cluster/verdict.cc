@@ -273,7 +273,8 @@ class FindingSearch {
       if (!IsRejection(report) || !pairs.insert(NodeNames{report.from, report.to}).second) continue;
       Add(section::kRejection,
           {absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
-           "Compare the options and the certificates of the two nodes, and read their logs."});
+           absl::StrCat("Run 'lamppost health' at the host of ", report.to,
+                        ", and read the logs of both nodes.")});
     }
   }
 
@@ -632,10 +633,12 @@ std::string NextStep(const Verdict& verdict) {
   if (verdict.findings.empty()) return "";
   const std::string& advice = verdict.findings.front().advice;
   const bool awaits_peer =
-      verdict.serving.empty() && !verdict.waiting.empty() && absl::StrContains(advice, section::kDown);
-  return Printable(awaits_peer ? WithSection("Bring the other node back, or else force this one.",
-                                             section::kNoService)
-                               : advice) +
+      verdict.serving.empty() && !verdict.waiting.empty() &&
+      (absl::StrContains(advice, section::kDown) || absl::StrContains(advice, section::kCut));
+  return Printable(awaits_peer
+                       ? WithSection("Connect the nodes again. If one is gone for good, force the other.",
+                                     section::kNoService)
+                       : advice) +
          "\n";
 }
 

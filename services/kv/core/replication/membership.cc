@@ -477,7 +477,7 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
     for (const auto& [origin, counter] : *version_vector)
       plausible = plausible && IsPlausible(origin, data_->version_vector());
   }
-  if (!plausible) return refuse("the peer sent an invalid node id or incarnation");
+  if (!plausible) return refuse("the peer sent an invalid identity");
   if (IsRefused(node_id, answer.birth))
     return refuse(absl::StrCat("the peer was removed. To bring it back, ", kHowToReturn));
   // A name can lead to another member for a while. That must not retire either of the two.

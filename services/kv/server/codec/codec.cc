@@ -148,8 +148,7 @@ absl::StatusOr<VersionVector> FromProto(const v1::Session& message) {
     const Origin origin = FromProto(entry.origin());
     const bool possible = CheckNodeId(origin.node_id).ok() && origin.incarnation != 0 && entry.counter() != 0;
     if (!possible)
-      return InvalidInput(reasons::kSessionInvalid,
-                          "the session contains an invalid node id, incarnation or counter");
+      return InvalidInput(reasons::kSessionInvalid, "the session contains an invalid origin or counter");
   }
   VersionVector version_vector = FromProto(message.version_vector());
   if (version_vector.size() != static_cast<size_t>(message.version_vector_size())) {
