@@ -231,9 +231,12 @@ void GreedyReaders(const Scene& scene) {
 
 // ---- Disks
 
-// A hybrid clock outruns its reservation during a slow flush, so a request can need four flushes.
+// A hybrid clock outruns its reservation during a slow flush. While gRPC calls wait for further counters,
+// the driver runs only one group for each flush. A request then waits for up to six flushes: for the one in
+// progress, for its counters, for its turn, for its commit, for the replica's answer to be read, and for the
+// group that reads it.
 uint64_t SlowMsOf(const Plan& plan, uint64_t flush_ms) {
-  return plan.hybrid_nodes == 0 ? kSlowMs : std::max(kSlowMs, 4 * flush_ms);
+  return plan.hybrid_nodes == 0 ? kSlowMs : std::max(kSlowMs, 6 * flush_ms);
 }
 
 void SlowFlushesAtOne(const Scene& scene) {
