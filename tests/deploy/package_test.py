@@ -172,6 +172,13 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.ask("find /etc/systemd/system -name 'lamppost*'").strip(), "")
         self.assertEqual(len(self.backups()), 1)
 
+    def test_purge_empties_a_volume(self):
+        self.host.run("mkdir -p /var/lib/lamppost && mount -t tmpfs none /var/lib/lamppost")
+        self.addCleanup(self.host.run, "umount /var/lib/lamppost")
+        self.install()
+        self.host.run("mkdir /var/lib/lamppost/kv-A && dpkg --purge lamppost")
+        self.assertEqual(self.host.run("ls -A /var/lib/lamppost"), "")
+
     def backups(self):
         return self.host.run(f"ls {BACKUPS}").split()
 

@@ -79,7 +79,7 @@ std::string FormatRescue(const Arguments& arguments, const ReadableStore& store,
                     "\n");
   }
   AppendRescueList("to check, because the damage may hide later writes or removals", affected, &text);
-  AppendRescueList("to check with 'lamppost conflicts', because the node has written them, too", concurrent,
+  AppendRescueList("to check with 'lamppost explain', because the node has written them, too", concurrent,
                    &text);
   AppendRescueList(arguments.rescue.all ? "to check, because their latest writes may be unacknowledged"
                                         : "left out, because an undo would take their latest writes back",

@@ -155,6 +155,7 @@ constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
 constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
 constexpr char kWitness[] = "docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair";
 constexpr char kNoService[] = "docs/pair/troubleshooting.md#no-node-serves";
+constexpr char kForced[] = "docs/pair/troubleshooting.md#a-node-is-gone-for-good";
 constexpr char kLoss[] = "docs/pair/troubleshooting.md#a-disk-is-lost-with-writes";
 constexpr char kFullDisk[] = "docs/pair/troubleshooting.md#a-disk-is-full";
 constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-damaged";
@@ -294,11 +295,18 @@ class FindingSearch {
       if (!IsRejection(report) && !cluster_.Runs(report.to)) lost.insert(report.to);
     }
     if (lost.empty()) return;
-    Add(section::kDown,
-        {WithVerb(lost, "is down or cut off", "are down or cut off"),
-         cluster_.HasInjectedFaults() ? kClearFaults
-                                      : absl::StrCat("Start ", Enumerate(lost),
-                                                     " again, repair the network, or replace a lost host.")});
+    const std::string text = WithVerb(lost, "is down or cut off", "are down or cut off");
+    const auto is_forced = [](const auto* status) { return status->pair().witness().forced(); };
+    if (absl::c_any_of(cluster_.answers(), is_forced)) {
+      return Add(
+          section::kForced,
+          {text,
+           "Replace it, or start it with an empty data directory, because its peer was forced to serve."});
+    }
+    Add(section::kDown, {text, cluster_.HasInjectedFaults()
+                                   ? kClearFaults
+                                   : absl::StrCat("Start ", Enumerate(lost),
+                                                  " again, repair the network, or replace a lost host.")});
   }
 
   // Names each link once, beginning with the node that has lost the most links.

@@ -153,6 +153,9 @@ TEST_F(VerdictTest, TheNextStepDependsOnWhetherTheRemainingNodeServes) {
               ::testing::EndsWith("troubleshooting.md#a-node-is-down.\n"));
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""), kLost)})),
               ::testing::EndsWith("troubleshooting.md#no-node-serves.\n"));
+  const std::string forced = Pair("primary: 'A' in_sync: 'A' witness { answers: true forced: true }");
+  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", forced, kLost)})),
+              ::testing::EndsWith("troubleshooting.md#a-node-is-gone-for-good.\n"));
 }
 
 TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {

@@ -450,7 +450,7 @@ class Planner {
     changes_members_ = own->peers.contains(id) || !own->peers.contains("");
     return host_->Confirm(absl::StrCat(
         "A new host at ", replaced_->address.host, " will take the place of ", id, ". The old ", id,
-        " must stay off, and its data can never return.\n",
+        " must stay off, and can never serve again.\n",
         layout_.witness ? "" : absl::StrCat("Writes that only ", id, " had, as after a cut, are lost.\n")));
   }
 
