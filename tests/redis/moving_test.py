@@ -130,12 +130,13 @@ class FindingsTest(MovingTest):
     def test_the_list_of_commands_is_what_a_node_accepts(self):
         listed = subprocess.check_output([PROGRAMS.kv, "--list-redis-commands"], text=True).split()
         self.node = self.start_node()
-        self.assertCountEqual([name.encode() for name in listed if "|" not in name], self.node.call("COMMAND", "LIST"))
+        self.assertCountEqual([name.encode() for name in listed], self.node.call("COMMAND", "LIST"))
         names = self.source.call("COMMAND", "LIST")
         for name in {*listed, *([] if isinstance(names, Error) else [name.decode() for name in names])}:
             if "|" in name:
                 reply = self.node.call(*name.split("|"))
-                self.assertEqual(isinstance(reply, Error) and "unknown" in reply.text, name not in listed, name)
+                refused = isinstance(reply, Error) and re.search("unknown|cluster support disabled", reply.text)
+                self.assertEqual(bool(refused), name not in listed, name)
 
     def test_says_what_it_could_not_check(self):
         hidden = [word for name in ("CONFIG", "INFO", "ACL") for word in ("--rename-command", name, "")]

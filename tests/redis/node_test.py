@@ -151,7 +151,7 @@ class OneNodeTest(ServerTest):
     def test_unsupported_commands_fail_and_name_the_documentation(self):
         client = self.connect(self.start_node())
         for reply in client.pipeline("FCALL f 0", "DUMP a", "REPLICAOF no one"):
-            self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
+            self.assert_error(reply, r"ERR unknown command .*docs/reference/redis\.md")
         for reply in client.pipeline("MODULE LOAD a", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
 

@@ -181,7 +181,7 @@ class RestoreTest(ServerTest):
 
     def test_witness_stops_the_old_data_after_a_restore(self):
         a, b, _, router = self.enterContext(three_hosts(*SHORT_WAIT))
-        backup, cluster_id = self.folder() / "backup", a.json("status")["clusterId"]
+        backup, cluster_id = self.folder() / "backup", a.json("status")["cluster_id"]
         a.cli("snapshot", "save", backup)
         a.empty_disk()
         wait_until_in_sync(b)

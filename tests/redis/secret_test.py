@@ -162,6 +162,10 @@ class YearsTest(SecretPairTest):
                 wait_for_writes()
         for server in self.servers:
             self.assertNotRegex(server.log(), "certificate (has )?expire|rejected a caller|unreachable")
+        # gRPC reloads a renewed certificate by itself, up to a second after the metric has changed.
+        for node in self.nodes:
+            wait_for("gRPC to present the new certificate", lambda: "certificate has expired" not in
+                     attempt(node, *local_files(node), "status", environment=clock.environment))
         self.assert_has_all_writes(clock.environment)
 
 

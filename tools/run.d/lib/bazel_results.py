@@ -23,6 +23,11 @@ SHOWN_CHARACTERS = 6000
 REASON_CHARACTERS = 300
 # Lines with this text are messages of Bazel's sandbox, which are not shown.
 SANDBOX = "src/main/tools/linux-sandbox"
+# The case, the innermost line of its traceback that is in a test, and the exception.
+UNITTEST_FAILURE = re.compile(
+    r'^(?:FAIL|ERROR): (\w+) (?:.*\n)+?Traceback .*\n'
+    r'(?:  .*\n)*  File \S*/(\S+_test.py)", (line \d+).*\n(?:  .*\n)*(\S.*)',
+    re.MULTILINE)
 
 
 def read_events(path):
@@ -80,7 +85,9 @@ def read_log(path):
 
 
 def first_failure(text):
-    """Returns the first failure in one line: GoogleTest's message, or else the last line of the log."""
+    """Returns the first failure in one line: unittest's or GoogleTest's message, or else the last line of the log."""
+    if found := UNITTEST_FAILURE.search(text):
+        return " ".join(" ".join(found.groups()).split())[:REASON_CHARACTERS]
     failures = re.split(r"^(?=\S+:\d+: Failure$)", text, flags=re.MULTILINE)[1:]
     lines = text.strip().splitlines()
     failure = re.split(r"^(?:\[|----)", failures[0], flags=re.MULTILINE)[0] if failures else "".join(lines[-1:])
