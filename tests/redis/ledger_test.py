@@ -150,7 +150,7 @@ class LedgerTest(TwoPrimariesTest):
         half = 50_000
         jobs = [str(i).encode() for i in range(half)]
         with self.apart(conflicts=2 * half):
-            self.b.call("RPUSH", "jobs", *jobs)
+            self.assertEqual(self.b.call("RPUSH", "jobs", *jobs), half)
             for client, value in (self.b, "lost"), (self.a, "won"):
                 for first in range(0, half, 1000):
                     client.call("MSET", *[word for i in range(first, first + 1000) for word in (f"k{i}", value)])

@@ -356,6 +356,7 @@ void Failover::Follow(const Contact& peer, bool is_new) {
   const bool is_outdated =
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
+  if (has_changed && state_.epoch.in_sync.size() > 1) new_link_ms_.reset();  // The peer has returned.
   is_admitted_ = state_.epoch.Includes(replica_->me());
   if (other.is_in_sync && HasFreshEcho(peer)) woke_ms_.reset();
   record_.primary_timeout_ms = peer.latest.timeout_ms;

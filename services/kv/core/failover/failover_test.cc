@@ -532,6 +532,15 @@ TEST_F(FailoverTest, TheLinkOfAMemberThatHasJoinedAndLeftEndsNoLongCommand) {
   EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), "a member is returning");
 }
 
+TEST_F(FailoverTest, TheLinkOfAFormerPrimaryEndsNoLongCommand) {
+  a_->NoteNewLink(cluster_.now_ms());
+  epoch_ = EpochOf(2, kB);
+  Hear(PrimaryB());
+  ASSERT_LT(MsUntilPrimary(), 3000u);
+  a_->TakeHeartbeat();
+  EXPECT_STREQ(a_->WhyStepIsDue(cluster_.now_ms()), nullptr);
+}
+
 TEST_F(FailoverTest, NodeThatStoresItsCandidacyNeitherShowsItNorGrantsALease) {
   epoch_ = EpochOf(2, kB);
   Hear(PrimaryB());
