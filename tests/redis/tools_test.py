@@ -1,5 +1,6 @@
 """Tests the commands and the numbers that the tools of a Redis operator use."""
 
+import pathlib
 import re
 import shutil
 import subprocess
@@ -39,6 +40,14 @@ class ToolsTest(ServerTest):
         report = self.redis_cli("--memkeys").read()
         self.assertRegex(report, r"Biggest string found .*large.* has 50\d\d bytes")
         self.assertRegex(report, r"Biggest +list found .*list.* has [23]\d{4} bytes")
+
+    def test_the_line_of_the_benchmarks_writes_many_keys(self):
+        if not shutil.which("redis-benchmark"):
+            raise unittest.SkipTest("redis-benchmark was not found")
+        line = re.search("`redis-benchmark (.+)`", pathlib.Path("docs/reference/benchmarks.md").read_text())[1]
+        subprocess.run(["redis-benchmark", "-s", "redis.sock", *re.sub(r"-n \d+", "-n 1000", line).split()],
+                       cwd=self.node.folder, check=True, capture_output=True)
+        self.assertRegex(info_of(self.client)["db0"], r"^keys=(9\d\d|1000),expires=\1,")
 
     def test_the_socket_returns_after_a_kill_and_goes_with_the_node(self):
         self.node.kill()

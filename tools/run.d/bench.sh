@@ -5,7 +5,7 @@
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them.
 # docs/reference/benchmarks.md explains the results. etcd, Redis and HAProxy are measured, too, if they are installed,
 # and Valkey and Kvrocks if micromamba can install them. The part bullmq needs Node.js 20 or later, with npm.
-# A full run takes about forty-five minutes, --quick about thirteen, --only page two.
+# The run of that page takes about 25 minutes, and the defaults take more than twice as long.
 # The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
