@@ -262,7 +262,7 @@ class InPlaceOfRedisTest(ContainerTest):
     def test_runs_as_any_user_that_owns_the_volume(self):
         volume = self.project.volume("data")
         for variables in PASSWORD, INSECURE:
-            self.assert_refuses(self.add_node(NODE | variables, user="1234"), "or give user 1234 the volume")
+            self.assert_refuses(self.add_node(NODE | variables, user="1234"), "give that user the volume")
         os.chown(volume, 1234, 0)
         node = self.add_node(NODE | PASSWORD, user="1234")
         node.await_health()

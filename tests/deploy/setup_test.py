@@ -74,7 +74,8 @@ class ProtectedPairTest(SetupTestCase):
             self.assertIn("with sudo", self.at("A", f"! runuser -u nobody -- lamppost {words}"))
 
     def test_witness_gives_no_verdict(self):
-        self.assertRegex(self.at("W", "lamppost health --wait 1h; echo $?"), r"^No verdict: .*ask a node\.\n3\n$")
+        self.assertRegex(self.at("W", "lamppost health --wait 1h; echo $?"),
+                         r"^No verdict: .*ask a node\.\nRun 'lamppost health' at .*\n3\n$")
 
     def test_lost_password_is_replaced(self):
         self.addCleanup(self.pair.await_everywhere, "PING", "PONG")  # Last, because the primary checks all passwords.

@@ -109,7 +109,8 @@ class WitnessTest(unittest.TestCase):
         pair.await_reply("A", "GET forced", "1")
         pair.perform(comeback)
         pair.await_everywhere("GET forced", "1")
-        self.assertFalse(pair.pair_status("A")["witness"]["forced"])
+        # B passes its clients on before it is in sync.
+        hosts.wait_for("the force to end", lambda: not pair.pair_status("A")["witness"]["forced"], LIMIT_S)
 
     def test_empty_peer_waits_for_the_witness(self):
         self.lose_b_and_the_witness()
