@@ -60,8 +60,8 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (size_t i = 0; i < kRates; ++i) EXPECT_GE(tally.rates[i], 100u) << NameOf(static_cast<Rate>(i));
   for (const std::string& end : PromiseEnds()) EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
   // These checks wait for a rare event. tests/history does not count the comparisons of I9.
-  const std::map<std::string, uint64_t> rare = {
-      {"I9", 0}, {"I13", 30}, {"absent", 100}, {"asks", 2}, {"readiness", 30}, {"sweep", 30}};
+  const std::map<std::string, uint64_t> rare = {{"I9", 0},   {"I13", 30},       {"absent", 100},
+                                                {"asks", 2}, {"readiness", 30}, {"sweep", 30}};
   for (const std::string& check : CheckNames())
     EXPECT_GE(Count(tally.checked, check), rare.contains(check) ? rare.at(check) : 200) << check;
   EXPECT_GE(Count(tally.checked, "replaced"), 10);
