@@ -6,7 +6,7 @@ import time
 
 from tests.redis.contents import LARGE, contents, differing_keys, fill
 from tests.redis.servers import RedisNode, ServerTest, cut_apart, heal, make_primary
-from tests.support.nodes import PROGRAMS, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, wait_for
 
 
 class CopyTest(ServerTest):
@@ -87,7 +87,8 @@ class CopyTest(ServerTest):
                 events = [watch.stdout.readline()]
                 node.call("LPOP", "k")
                 events.append(watch.stdout.readline())
-                wait_for_tombstones(node, ["k"])
+                wait_for("a tombstone to replace the header",
+                         lambda: "expired and was deleted" in node.cli("explain", "k", exit_codes=(1,)))
                 node.call("SET", "key", "ends the watch")
                 events.append(watch.stdout.readline())
             finally:
