@@ -385,8 +385,9 @@ class ComparisonTest(ServerTest):
         contents = [("RPUSH", "list", *ids), ("SADD", "set", *ids), ("RPUSH", "words", "b", "", b"\xff", "a"),
                     ("ZADD", "zset", *[word for each in ids for word in (chance.randrange(3), each)]),
                     "SET string 1", "SET n: 3", ("HSET", b"h:\xff", b"\xff", "bytes")]
+        zero = "" if self.is_redis_7_0 else 0  # Redis 8 rejects an empty weight.
         for i, each in enumerate(ids[1:]):
-            contents += [("SET", b"n:" + each, chance.choice([1, 2, -1.5, "", "1e3"])),
+            contents += [("SET", b"n:" + each, chance.choice([1, 2, -1.5, zero, "1e3"])),
                          ("SET", b"t:" + each + b"->", chance.choice("xyz") + str(i)),
                          ("HSET", b"h:" + each, "n", chance.randrange(4), "a->b", i,
                           "t", chance.choice("xyz") + str(i))]

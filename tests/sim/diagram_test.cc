@@ -52,7 +52,7 @@ TEST(DiagramRecorderTest, RecordsIncreasingCountersUnderAllFaults) {
   std::map<Event::Kind, size_t> kinds;
   std::map<Arrow::Status, size_t> statuses;
   std::set<std::string> lanes;
-  for (uint64_t seed = 1; seed <= 40; ++seed) {
+  for (uint64_t seed = 1; seed <= 80; ++seed) {
     std::vector<Event> events = Record(DrawPlan(seed));
     for (const Event& event : events) ++kinds[event.kind];
     const History history = Built(std::move(events));

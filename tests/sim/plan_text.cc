@@ -165,7 +165,8 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
     } else if (words[i] == "common") {
       is_valid = client_operation.is_common = true;
     } else if (words[i] == "may-renew") {
-      is_valid = client_operation.may_renew = client_operation.act == Act::kPut;
+      client_operation.may_renew = true;
+      is_valid = client_operation.act == Act::kPut || client_operation.act == Act::kRepeat;
     } else if (words[i] == "cannot-wait") {
       is_valid = client_operation.cannot_wait = plan->IsPair();
     } else if (words[i] == "named") {
