@@ -190,4 +190,6 @@ class RestoreTest(ServerTest):
         with router.cut(a, b):
             a.start()
             wait_for("B to stop serving", lambda: "Not served: B has the data from before a restore" in b.cli("status"))
+            wait_for("B to tell its clients the next step", lambda: "restore --join" in str(b.call("GET", "x")))
+            self.assertNotIn("--force", b.call("GET", "x").text)
             wait_for("A to delete the file", lambda: not (a.data / "PREDECESSORS").exists())

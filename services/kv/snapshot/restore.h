@@ -21,8 +21,6 @@ namespace lamppost::kv {
 
 // In a restored data directory: the ids of the pairs that it replaces, one hexadecimal number in each line.
 inline constexpr char kPredecessorsFile[] = "PREDECESSORS";
-// What the witness's record of such a pair names instead of a node.
-inline constexpr char kRestoredPair[] = "a-restored-pair";
 
 // The arguments of RestoreDirectory.
 struct RestorePlan {

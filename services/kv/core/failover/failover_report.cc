@@ -129,6 +129,10 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (replica_.IsUndoing()) return "may not serve clients until it has undone its unacknowledged writes";
+  if (situation.witness != nullptr && situation.witness->IsPairReplaced()) {
+    return "may not serve clients: this node has the data from before a restore; "
+           "run 'lamppost restore --join' at its host";
+  }
   if (status_.loss) {
     return absl::StrCat(
         "may not serve clients: ", status_.loss->description, "; bring ",

@@ -187,6 +187,10 @@ bool Witness::AwaitsRelease() const {
   return !has_news || (SharesWitness(*other) && !NamesBoth(*other));
 }
 
+bool Witness::IsPairReplaced() const {
+  return stores_.size() == 1 && NodeIdOf(stores_[0]) == kRestoredPair;
+}
+
 std::string Witness::WhyNoClaim() const {
   if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
   if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");

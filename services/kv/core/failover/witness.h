@@ -40,6 +40,9 @@
 
 namespace lamppost::kv {
 
+// What the record names instead of a node, once a restored backup has replaced the pair.
+inline constexpr char kRestoredPair[] = "a-restored-pair";
+
 // Reads or writes the cluster's record. A new call makes the answer to the previous one obsolete. Calls and
 // answers may be lost or delayed without limit.
 struct WitnessCall {
@@ -91,6 +94,8 @@ class Witness {
   std::optional<std::vector<std::string>> NamedSinceStartOfPeer() const;
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
+  // Whether the record names kRestoredPair.
+  bool IsPairReplaced() const;
   // For people: why a node without a claim gets none.
   std::string WhyNoClaim() const;
   void FillStatus(bool are_both_in_sync, WitnessStatus* status) const;

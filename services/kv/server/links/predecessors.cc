@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/log.h"
+#include "services/kv/core/failover/witness.h"
 #include "services/kv/snapshot/restore.h"
 
 namespace lamppost::kv {
