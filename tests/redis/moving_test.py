@@ -14,7 +14,7 @@ import unittest.mock
 from tests.redis.contents import contents, differing_keys, fill
 from tests.redis.resp import Error, encode
 from tests.redis.servers import Redis, RedisNode, ServerTest, cut_apart, environment_with_clock, heal
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_for
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
 
 MIB = 1 << 20
 DATABASES = 0, 1, 15

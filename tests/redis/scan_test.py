@@ -6,7 +6,7 @@ import socket
 
 from tests.redis.resp import encode
 from tests.redis.servers import ServerTest, cut_apart, make_primary, wait_until_in_sync
-from tests.support.nodes import start, wait_for
+from tests.support.nodes import wait_for
 
 
 def fill(client, count, form=b"key:%05d"):

@@ -4,7 +4,7 @@ import contextlib
 import random
 import threading
 import time
-from typing import Any, Iterator, Tuple
+from typing import Iterator, Tuple
 
 from lamppost.connection import Connection, Kind
 from lamppost.errors import Error
