@@ -20,7 +20,7 @@ import time
 
 from tests.redis.http2 import call_repeatedly, field
 from tests.redis.resp import Connection, encode
-from tests.redis.servers import RedisNode, ServerTest, same_roles, wait_until_in_sync
+from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, same_roles, wait_until_in_sync
 from tests.support.nodes import LOOPBACK, PROGRAMS, start
 
 READERS = 50
@@ -430,7 +430,7 @@ class GreedyReadersTest(ServerTest):
         stack.callback(readers.join)
         stack.callback(readers.kill)
 
-        with same_roles(*nodes):
+        with logs_after_failure(*nodes), same_roles(*nodes):
             applications = [stack.enter_context(Application(node)) for node in nodes]
             may_begin.set()
             time.sleep(ATTACK_S)
