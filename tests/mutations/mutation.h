@@ -204,8 +204,7 @@ enum class Part { kStore, kFunctions };
 struct Description {
   Mutation mutation;
   Part part;
-  const char* name;         // As on command lines: "no-relay".
-  const char* description;  // What goes wrong, in one sentence.
+  const char* name;  // As on command lines: "no-relay".
 };
 
 inline Mutation active = Mutation::kNone;

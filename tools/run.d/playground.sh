@@ -70,7 +70,7 @@ build_core() {
   compile script services/kv/core/testing/*.cc tests/mutations/{mutation,linked}.cc &
   compile playground playground/*.cc
   wait $!
-  em++ -O1 -g0 "$cache"/{replica,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM \
+  em++ -O1 -g0 "$cache"/{replica,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM -sMALLOC=emmalloc \
     -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2
   wasm-opt -Oz --low-memory-unused --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"
@@ -84,7 +84,8 @@ build_page() {
     cat - LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev,emscripten}/copyright >"$out/LICENSES.txt" || complain "some licences are missing"
   zopfli "$work/core.wasm"
   NODE_PATH=$work esbuild playground/main.js --bundle --minify --charset=utf8 --loader:.txt=text --loader:.gz=binary --log-level=warning --outfile="$out/playground.js"
-  cat clients/console/console.css clients/diagram/{drawing,marks}.css playground/playground.css >"$out/playground.css"
+  cat clients/console/console.css clients/diagram/{drawing,marks}.css playground/playground.css |
+    esbuild --loader=css --minify --charset=utf8 --log-level=warning >"$out/playground.css"
   sed -e '/<!--files-->/r playground/head.html' -e '/<!--files-->/,/main\.js/d' -e '/<!--controls-->/r clients/diagram/controls.html' \
     -e '/<!--panel-->/r clients/diagram/panel.html' clients/console/index.html >"$out/index.html"
 }
