@@ -14,7 +14,7 @@
 #include "clients/cli/setup/layout.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
-#include "services/kv/core/failover/witness.h"
+#include "services/kv/core/store/record.h"
 
 namespace lamppost::cli {
 namespace {

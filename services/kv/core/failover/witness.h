@@ -40,9 +40,6 @@
 
 namespace lamppost::kv {
 
-// What the record names instead of a node, once a restored backup has replaced the pair.
-inline constexpr char kRestoredPair[] = "a-restored-pair";
-
 // Reads or writes the cluster's record. A new call makes the answer to the previous one obsolete. Calls and
 // answers may be lost or delayed without limit.
 struct WitnessCall {

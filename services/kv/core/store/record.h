@@ -68,6 +68,9 @@ struct ClusterId {
   friend bool operator==(const ClusterId&, const ClusterId&) = default;
 };
 
+// What the witness's record of a pair names instead of a node, once a restored backup has replaced that pair.
+inline constexpr char kRestoredPair[] = "a-restored-pair";
+
 // A cluster has any number of nodes, and no leader. A pair has one or two nodes, and a primary.
 enum class Shape : uint8_t { kCluster, kPair };
 

@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/log.h"
-#include "services/kv/core/failover/witness.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/snapshot/restore.h"
 
 namespace lamppost::kv {
