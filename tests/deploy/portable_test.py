@@ -55,6 +55,14 @@ def files_below(directory):
     return sorted(path for path in directory.rglob("*") if path.is_file())
 
 
+def text_of(path):
+    """Returns the bytes of a file. Of a program, returns only its strings, because machine code has pieces of them."""
+    content = path.read_bytes()
+    if not content.startswith(b"\x7fELF"):
+        return content
+    return subprocess.check_output(["readelf", "--string-dump=.rodata", path])
+
+
 class ArchiveContentsTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -196,7 +204,7 @@ class PagesAndProtosTest(unittest.TestCase):
             documents = tree / "share/doc/lamppost"
             folders = [tree / "bin", tree / "lib/systemd", tree / "share/lamppost", documents / "examples"]
             cited = {(page.decode(), file.name) for folder in folders for file in files_below(folder)
-                     for page in CITED_PAGE.findall(file.read_bytes())}
+                     for page in CITED_PAGE.findall(text_of(file))}
             self.assertLessEqual({("docs/reference/redis.md", "lamppost-kv"), ("docs/reference/security.md", "kv.env")},
                                  cited)
             self.assertEqual({(page, file) for page, file in cited if not (documents / page).is_file()}, set(), tree)
