@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
