@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
 #include "services/server/message_bytes.h"
 
