@@ -10,6 +10,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
