@@ -360,8 +360,8 @@ TEST_F(StoreDamageTest, SingleNodeReportsDamageAndKeepsItsData) {
 // Two nodes. The parameter says what happens to a table.
 class RescueTest : public ::testing::TestWithParam<std::string> {
  protected:
-  void SetUp() override {
-    ClusterOptions options;
+  void SetUp() override { Start({}); }
+  void Start(ClusterOptions options) {
     options.ids = {"A", "B"};
     options.links = Links::kProxied;
     cluster_ = std::make_unique<Cluster>(options);
@@ -482,7 +482,17 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
   EXPECT_FALSE(b_->client()->Get("k000001")->found());
 }
 
-TEST_P(RescueTest, MergesWithLaterWritesAndNamesTheKeysInDoubt) {
+// The rescue comes within the retention, so the nodes still know of their deletions.
+class TimelyRescueTest : public RescueTest {
+ protected:
+  void SetUp() override {
+    ClusterOptions options;
+    options.tombstone_retention = "1h";
+    Start(options);
+  }
+};
+
+TEST_P(TimelyRescueTest, MergesWithLaterWritesAndNamesTheKeysInDoubt) {
   b_->Kill();
   Do(a_, {"put", "tombstone is lost", "old"});
   WriteTable(a_);
@@ -548,6 +558,8 @@ TEST_P(RescueTest, PeerThatHasLostItsDiskDoesNotVouchButTheReadableKeysAreRescue
 }
 
 INSTANTIATE_TEST_SUITE_P(Table, RescueTest, ::testing::Values("truncated", "deleted", "flipped"),
+                         [](const auto& test) { return test.param; });
+INSTANTIATE_TEST_SUITE_P(Table, TimelyRescueTest, ::testing::Values("truncated", "deleted", "flipped"),
                          [](const auto& test) { return test.param; });
 
 }  // namespace
