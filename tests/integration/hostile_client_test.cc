@@ -281,12 +281,14 @@ enum class Transport { kPlainText, kTls };
 class ResourceExhaustionTest : public ::testing::TestWithParam<Transport> {
  protected:
   static constexpr uint64_t kMemoryBytes = uint64_t{1} << 30;
-  static constexpr int kDescriptors = 1024;
+
+  // The node allows 512 connections with either transport, because one with TLS counts as three descriptors.
+  static size_t Descriptors() { return GetParam() == Transport::kTls ? 3 * 1024 : 1024; }
 
   void SetUp() override {
     NodeOptions options;
     options.id = "A";
-    options.launcher = {"/usr/bin/prlimit", absl::StrCat("--nofile=", kDescriptors)};
+    options.launcher = {"/usr/bin/prlimit", absl::StrCat("--nofile=", Descriptors())};
     // Small memtables make the store open files all the time.
     options.flags = {"--memory-bytes-max", absl::StrCat(kMemoryBytes), "--memtable-bytes", "1048576"};
     if (GetParam() == Transport::kTls) {
@@ -314,7 +316,7 @@ class ResourceExhaustionTest : public ::testing::TestWithParam<Transport> {
       held.push_back(ConnectToLoopback(node_->port(), "127.0.0.9"));
       if (GetParam() == Transport::kPlainText)
         SendBytes(held.back(), std::string(kHttp2Preface) + HttpFrame(0, 4, ""));
-      if (held.size() <= 2 * kDescriptors) continue;
+      if (held.size() <= Descriptors() + 1024) continue;
       close(held.front());
       held.pop_front();
       absl::SleepFor(absl::Milliseconds(5));
