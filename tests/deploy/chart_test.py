@@ -281,7 +281,9 @@ class ClusterTest(NamespaceTest):
         self.kubelet.held |= names
         for ordinal in lost:
             self.sh(f"kubectl delete pvc data-lamppost-{ordinal} --wait=false")
-        self.sh("kubectl delete pod " + " ".join(names))
+        # kubectl would watch the names, which the StatefulSet gives to new pods at once.
+        self.sh("kubectl delete pod --wait=false " + " ".join(names))
+        self.wait_for("the old pods to end", lambda: not any(pod.is_alive() for pod in before.values()))
         self.kubelet.held = {f"lamppost-{ordinal}" for ordinal in held}
         for ordinal in set(ordinals) - set(held):
             self.wait_for(f"a new pod {ordinal}", lambda i=ordinal: self.pod(i) is not before[i])
