@@ -150,6 +150,7 @@ absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files, std::vecto
     material.identity = *identity;
   material.not_after = ValidUntil(*own, *authorities);
   material.https = MakeHttpsContext(*own);
+  material.as_client = {own->certificate_pem, own->key_pem, *authorities_pem};
   material.policy =
       std::make_shared<Policy>(*std::move(authorities), *std::move(access), std::move(admin_tokens));
   return material;
@@ -180,6 +181,7 @@ absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files) {
 
 namespace {
 
+using grpc::experimental::CertificateProviderInterface;
 using grpc::experimental::ExternalCertificateVerifier;
 using grpc::experimental::FileWatcherCertificateProvider;
 using grpc::experimental::StaticDataCertificateProvider;
@@ -191,6 +193,12 @@ constexpr unsigned kCheckIntervalSeconds = 1;
 std::shared_ptr<FileWatcherCertificateProvider> Watch(const TlsFiles& files) {
   return std::make_shared<FileWatcherCertificateProvider>(files.key, files.certificate, files.authorities,
                                                           kCheckIntervalSeconds);
+}
+
+std::shared_ptr<StaticDataCertificateProvider> Hold(const ClientMaterial& material) {
+  std::vector<grpc::experimental::IdentityKeyCertPair> pairs;
+  if (!material.key.empty()) pairs.push_back({material.key, material.certificate});
+  return std::make_shared<StaticDataCertificateProvider>(material.authorities, pairs);
 }
 
 // gRPC has already verified the chain.
@@ -267,11 +275,11 @@ class NodeVerifier : public ExternalCertificateVerifier {
 };
 
 // trusted: the file of the authorities that may sign the server's certificate.
-std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(const TlsFiles& files,
-                                                              const std::string& trusted,
-                                                              const std::string& node_id = "") {
+std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(
+    std::shared_ptr<CertificateProviderInterface> provider, const TlsFiles& files, const std::string& trusted,
+    const std::string& node_id = "") {
   TlsChannelCredentialsOptions options;
-  options.set_certificate_provider(Watch({files.certificate, files.key, trusted, ""}));
+  options.set_certificate_provider(std::move(provider));
   options.watch_identity_key_cert_pairs();
   options.watch_root_certs();
   options.set_check_call_host(false);
@@ -287,28 +295,25 @@ std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(const TlsFiles& fi
 
 }  // namespace
 
-std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files,
-                                                              const std::string& node_id) {
-  return MakeNodeCredentials(files, files.authorities, node_id);
+std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files) {
+  return MakeNodeCredentials(Watch(files), files, files.authorities);
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files) {
-  return MakeNodeCredentials(
-      files, files.witness_authorities.empty() ? files.authorities : files.witness_authorities);
+  const std::string& trusted =
+      files.witness_authorities.empty() ? files.authorities : files.witness_authorities;
+  return MakeNodeCredentials(Watch({files.certificate, files.key, trusted, ""}), files, trusted);
 }
 
 std::shared_ptr<grpc::ChannelCredentials> MakeClientCredentials(const ClientMaterial& material,
                                                                 const std::string& token, ServerCheck check) {
   TlsChannelCredentialsOptions options;
-  std::vector<grpc::experimental::IdentityKeyCertPair> pairs;
-  if (!material.key.empty()) pairs.push_back({material.key, material.certificate});
   if (!material.files.empty()) {
     options.set_certificate_provider(Watch(material.files));
-  } else if (!pairs.empty() || !material.authorities.empty()) {
-    options.set_certificate_provider(
-        std::make_shared<StaticDataCertificateProvider>(material.authorities, pairs));
+  } else if (!material.key.empty() || !material.authorities.empty()) {
+    options.set_certificate_provider(Hold(material));
   }
-  if (!pairs.empty()) options.watch_identity_key_cert_pairs();
+  if (!material.key.empty()) options.watch_identity_key_cert_pairs();
   if (!material.authorities.empty()) options.watch_root_certs();
   if (check == ServerCheck::kFunctions) {
     options.set_check_call_host(false);
@@ -417,6 +422,7 @@ ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issu
       self_(std::move(self)),
       issuer_(std::move(issuer)),
       https_(material.https),
+      as_client_(material.as_client),
       gate_(material.policy),
       not_after_unix_s_(absl::ToUnixSeconds(material.not_after)) {
   CheckExpiry(absl::Now());
@@ -426,11 +432,12 @@ ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issu
 
 ServerTls::~ServerTls() = default;
 
-std::shared_ptr<grpc::ChannelCredentials> ServerTls::NewPeerCredentials(const std::string& node_id) const {
-  return MakePeerCredentials(files_, node_id);
+std::shared_ptr<grpc::ChannelCredentials> ServerTls::CredentialsFor(const std::string& node_id) const {
+  absl::MutexLock lock(&mutex_);
+  return MakeNodeCredentials(Hold(as_client_), files_, files_.authorities, node_id);
 }
 
-// gRPC's clients reload certificate and key themselves.
+// The gate changes after the certificate, so that a new policy number always leads to the new certificate.
 bool ServerTls::Reload() {
   const absl::StatusOr<ServerMaterial> material = Read(files_, self_, issuer_.get());
   if (!material.ok()) {
@@ -444,6 +451,7 @@ bool ServerTls::Reload() {
   {
     absl::MutexLock lock(&mutex_);
     https_ = material->https;
+    as_client_ = material->as_client;
   }
   gate_.Replace(material->policy);
   not_after_unix_s_ = absl::ToUnixSeconds(material->not_after);

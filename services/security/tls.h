@@ -47,6 +47,14 @@ struct TlsFiles {
   }
 };
 
+// The contents of a client's files. All of them are optional, but certificate and key belong together.
+struct ClientMaterial {
+  std::string certificate;
+  std::string key;
+  std::string authorities;  // Empty: the authorities of the system.
+  TlsFiles files = {};      // The sources of these texts. Empty if they cannot be read again, like a pipe.
+};
+
 // The contents of a server's files.
 struct ServerMaterial {
   std::optional<Identity> identity;  // Unset if the certificate has none.
@@ -55,6 +63,7 @@ struct ServerMaterial {
   // For all protocols. Uses TLS 1.2 or later. Requests a certificate from clients, but does not verify it. A
   // Gate authenticates the calls, because it can explain a rejection.
   std::shared_ptr<SSL_CTX> https;
+  ClientMaterial as_client;  // For calls to other servers. Without `files`.
 };
 
 // Reads and checks all files, so that errors are explained here and not by a failing handshake.
@@ -63,13 +72,6 @@ struct ServerMaterial {
 absl::StatusOr<ServerMaterial> ReadServerFiles(const TlsFiles& files,
                                                std::vector<TokenHash> admin_tokens = {});
 
-// The contents of a client's files. All of them are optional, but certificate and key belong together.
-struct ClientMaterial {
-  std::string certificate;
-  std::string key;
-  std::string authorities;  // Empty: the authorities of the system.
-  TlsFiles files = {};      // The sources of these texts. Empty if they cannot be read again, like a pipe.
-};
 // Errors as for ReadServerFiles.
 absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files);
 
@@ -77,10 +79,9 @@ absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files);
 absl::StatusOr<std::string> ReadTextFile(const std::string& path);
 
 // Credentials of a node that calls other nodes: it presents its certificate and accepts those of the same
-// authorities. With a node id, it accepts only that node. Otherwise the caller must check the identity of
-// each connection (PeerIdentity). Reloads the files when they change.
-std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files,
-                                                              const std::string& node_id = "");
+// authorities. The caller must check the identity of each connection (PeerIdentity). Reloads the files within
+// about a second after a change.
+std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files);
 // The same for a node that calls its witness.
 std::shared_ptr<grpc::ChannelCredentials> MakeWitnessCredentials(TlsFiles files);
 
@@ -151,8 +152,9 @@ class ServerTls {
   const Gate* gate() const { return &gate_; }
   // Expiry of the certificate, or of its authority if that is earlier.
   absl::Time not_after() const { return absl::FromUnixSeconds(not_after_unix_s_.load()); }
-  // See MakePeerCredentials.
-  std::shared_ptr<grpc::ChannelCredentials> NewPeerCredentials(const std::string& node_id = "") const;
+  // Returns credentials that accept only this node, and always present the certificate that is loaded now.
+  // Get new ones when Gate::policy_number has changed. Does not block.
+  std::shared_ptr<grpc::ChannelCredentials> CredentialsFor(const std::string& node_id) const;
 
  private:
   ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issuer,
@@ -166,6 +168,7 @@ class ServerTls {
   const std::unique_ptr<Issuer> issuer_;  // Null without a secret. Watch thread only.
   mutable absl::Mutex mutex_;
   std::shared_ptr<SSL_CTX> https_ ABSL_GUARDED_BY(mutex_);
+  ClientMaterial as_client_ ABSL_GUARDED_BY(mutex_);
   Gate gate_;
   std::atomic<int64_t> not_after_unix_s_;
   absl::Time warned_ = absl::InfinitePast();  // Watch thread only, like the next member.

@@ -6,7 +6,7 @@ import subprocess
 import time
 
 from tests.redis.servers import environment_with_clock
-from tests.redis.tls_pair import TlsPairTest, info
+from tests.redis.tls_pair import TlsPairTest, info, put_once
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Process, wait_for
 
 YEAR_S = 365 * 86400
@@ -44,6 +44,21 @@ class RenewalTest(TlsPairTest):
             return writer.call("INCR", key) and key in watch.log()
 
         wait_for("the watch to show a write", has_seen)
+
+    def test_a_wrong_certificate_at_the_replica_blames_no_client_and_its_repair_counts_at_once(self):
+        foreign = self.folder()
+        for folder in self.tls, foreign:
+            self.certify(folder)
+        _, replica = self.start_tls_pair()
+        names = [f"node-{replica.id}.crt", f"node-{replica.id}.key"]
+        right, wrong = ({name: (folder / name).read_text() for name in names} for folder in (self.tls, foreign))
+        wait_for("the link to the primary", lambda: "code" not in put_once(replica, self.token()))
+        self.replace([replica], wrong)
+        answer = put_once(replica, self.token())
+        self.assertEqual(answer.get("code"), "unavailable", answer)
+        self.assertIn("this node's certificate", answer["message"])
+        self.replace([replica], right)
+        self.assertNotIn("code", put_once(replica, self.token()))
 
     def test_a_timely_renewal_interrupts_nothing(self):
         end_s = self.certify_briefly()

@@ -16,7 +16,7 @@ import time
 from tests.redis import tunnel_test
 from tests.redis.resp import Connection
 from tests.redis.servers import RedisNode, ServerTest, logs_after_failure
-from tests.redis.tls_pair import info
+from tests.redis.tls_pair import info, put_once, trusting_context
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, wait_for
 from tests.support.wall_clock import WallClock
 
@@ -93,6 +93,14 @@ class SecretPairTest(ServerTest):
             client.call("AUTH", self.token)
             return info(client)
 
+    def assert_replica_passes_a_write_on(self):
+        """Repeats the write only while the replica says that it has no link."""
+        def put():
+            answer = put_once(self.replica, self.token)
+            return "NO_PRIMARY" not in str(answer) and answer
+
+        self.assertNotIn("code", wait_for("the link to the primary", put))
+
     def wait_for_protection(self):
         with logs_after_failure(*self.servers):
             for server in self.servers:
@@ -137,7 +145,7 @@ class SecretPairTest(ServerTest):
         self.written = sum(counts.values())
 
     def assert_has_all_writes(self, environment=None):
-        """Reads each node's own store. Then restarts two servers, so that every connection needs a new handshake."""
+        """Reads through each node. Then restarts two servers, so that every connection needs a new handshake."""
         for node in self.nodes:
             count = attempt(node, *local_files(node), "scan", "key/", "--count", environment=environment)
             self.assertEqual(count, f"{self.written}\n")
@@ -162,11 +170,20 @@ class YearsTest(SecretPairTest):
                 wait_for_writes()
         for server in self.servers:
             self.assertNotRegex(server.log(), "certificate (has )?expire|rejected a caller|unreachable")
-        # gRPC reloads a renewed certificate by itself, up to a second after the metric has changed.
-        for node in self.nodes:
-            wait_for("gRPC to present the new certificate", lambda: "certificate has expired" not in
-                     attempt(node, *local_files(node), "status", environment=clock.environment))
         self.assert_has_all_writes(clock.environment)
+
+    def test_the_replica_presents_a_renewed_certificate_at_once(self):
+        clock = WallClock(self.folder())
+        self.start_servers(clock.environment)
+        for _ in range(3):
+            clock.advance(400 * DAY_S)
+            for server in self.servers:
+                wait_for("a renewal", lambda: server.metric(NOT_AFTER) > clock.now())
+            self.assert_replica_passes_a_write_on()
+            # After a restart, the replica has no connection for calls, and checks its certificate at other moments.
+            self.replica.stop()
+            self.replica.start()
+            self.wait_for_protection()
 
 
 class ReplacementTest(SecretPairTest):
@@ -179,9 +196,7 @@ class ReplacementTest(SecretPairTest):
                 connection.connect()
                 return connection.sock.getpeercert(binary_form=True)
 
-        # gRPC reloads its files by itself, and does not tell when.
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context = trusting_context()
         context.set_alpn_protocols(["h2"])
         before, reloads = certificate(), server.log().count("reloaded certificates")
         install(server, secrets)
@@ -209,6 +224,16 @@ class ReplacementTest(SecretPairTest):
             certificate = ["--tls-cert", stolen / "server.pem", "--tls-key", stolen / "server.pem"]
             self.assertIn("CERTIFICATE_REFUSED", attempt(server, *trust, *certificate, "get", "k"))
             self.assertIn("TOKEN_UNKNOWN", attempt(server, *trust, "--token-file", stolen / "admin.token", "get", "k"))
+
+    def test_a_new_secret_fails_no_later_call_at_the_replica(self):
+        self.start_servers()
+        self.assert_replica_passes_a_write_on()
+        new = new_secret()
+        for secrets in new + self.secret, new:
+            for server in self.servers:
+                self.replace(server, secrets)
+        self.wait_for_protection()
+        self.assert_replica_passes_a_write_on()
 
     def test_recorded_certificates_do_not_help_a_removed_secret(self):
         def shown_by(server):

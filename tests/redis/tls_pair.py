@@ -1,15 +1,34 @@
 """Two nodes with TLS, for the tests."""
 
+import contextlib
+import http.client
+import json
 import ssl
 import subprocess
 
 from tests.redis.resp import Connection
 from tests.redis.servers import RedisNode, ServerTest
-from tests.support.nodes import PROGRAMS, wait_for
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for
 
 
 def info(client):
     return dict(line.split(":", 1) for line in client.call("INFO").decode().splitlines() if ":" in line)
+
+
+def trusting_context():
+    """Accepts every server, whatever its authority and its clock are."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def put_once(node, token):
+    """Writes over HTTPS, without the retries of the command line client. Returns the answer or the error."""
+    connection = http.client.HTTPSConnection(node.address, timeout=TIMEOUT_S, context=trusting_context())
+    with contextlib.closing(connection):
+        connection.request("POST", "/lamppost.kv.v1.KvService/Put", json.dumps({"key": "k", "value": {"text": "v"}}),
+                           {"content-type": "application/json", "authorization": f"Bearer {token}"})
+        return json.load(connection.getresponse())
 
 
 class TlsPairTest(ServerTest):

@@ -497,7 +497,7 @@ absl::Status Node::Serve() {
   traces.started_unix_ms = UnixMs();
   traces.logs_events = LogEnabled(LogLevel::kDebug);
   traces_ = std::make_unique<TraceCalls>(std::move(traces), node_context_.get());
-  const auto peer_credentials = tls_ == nullptr ? nullptr : tls_->NewPeerCredentials();
+  const auto peer_credentials = tls_ == nullptr ? nullptr : security::MakePeerCredentials(settings_.tls);
   // At a pair, the published data can be old for as long as the node may not serve.
   const Store* const inspected = failover_ == nullptr ? driver_->data().store() : storage_.get();
   admin_service_ = std::make_unique<AdminServiceImpl>(MemberAdminOptions{settings_.cluster, peer_credentials},
@@ -775,9 +775,10 @@ void Node::FollowRoute() {
   const uint64_t changes = driver_->route().changes();
   if (failover_ == nullptr || std::exchange(followed_route_changes_, changes) == changes) return;
   const Route route = driver_->route().route();
-  const bool needs_credentials = tls_ != nullptr && route.kind == Route::Kind::kTunnel;
-  node_context_->proxy()->Follow(
-      route, links_->LinkToPeer(needs_credentials ? tls_->NewPeerCredentials(route.peer_id) : nullptr));
+  const auto credentials = [tls = tls_.get(), peer_id = route.peer_id] {
+    return tls == nullptr ? nullptr : tls->CredentialsFor(peer_id);
+  };
+  node_context_->proxy()->Follow(route, links_->LinkToPeer(credentials));
   kv_service_->WakeWatches();
 }
 

@@ -174,6 +174,8 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     absl::MutexLock lock(&mutex_);
     if (is_stream() && !abort_reason_.ok()) return abort_reason_;
     if (status.ok()) return refusal_;
+    if (ErrorReason(status) == reasons::kCertificateRefused)
+      return PrimaryLost(absl::StrCat("it does not accept this node's certificate (", status.message(), ")"));
     if (!ErrorReason(status).empty() || absl::IsDeadlineExceeded(status)) return status;
     if (!abort_reason_.ok()) return abort_reason_;
     return PrimaryLost(absl::StrCat("the connection to it has failed (", status.message(), ")"));
@@ -447,6 +449,10 @@ absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, K
   if (!link_.is_connected()) {
     connections_ = {};
     return NoPrimary(kNoLink);
+  }
+  if (const security::Gate* const gate = call_context_->gate()) {
+    const uint64_t policy_number = gate->policy_number();
+    if (std::exchange(policy_number_, policy_number) != policy_number) connections_ = {};
   }
   std::vector<std::shared_ptr<Connection>>& connections = connections_[kind];
   auto free = std::ranges::find_if(connections,

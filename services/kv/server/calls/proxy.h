@@ -12,6 +12,10 @@
 // Passed-on calls have connections of their own, so they delay neither heartbeats nor Syncs. Reads, writes
 // and streams do not share connections either, so each kind has its own limit.
 //
+// A connection presents this node's certificate only once. After a reload, new calls therefore get new
+// connections, and each old connection closes with its last call. If the primary refuses the certificate, the
+// connection counts as ended, because the client's credentials are not at fault.
+//
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_PROXY_H_
 #define LAMPPOST_SERVICES_KV_SERVER_CALLS_PROXY_H_
@@ -112,6 +116,7 @@ class Proxy {
   PrimaryLink link_ ABSL_GUARDED_BY(mutex_);
   bool is_draining_ ABSL_GUARDED_BY(mutex_) = false;
   std::array<std::vector<std::shared_ptr<Connection>>, kKinds> connections_ ABSL_GUARDED_BY(mutex_);
+  uint64_t policy_number_ ABSL_GUARDED_BY(mutex_) = 0;  // Of the gate, before connections_ were made.
   absl::flat_hash_map<Call*, std::weak_ptr<Call>> calls_ ABSL_GUARDED_BY(mutex_);  // Those with a seat.
 };
 

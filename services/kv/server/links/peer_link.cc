@@ -478,11 +478,11 @@ bool PeerLinks::IsConnected() {
   return ConnectedLink() != nullptr;
 }
 
-PrimaryLink PeerLinks::LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials) {
+PrimaryLink PeerLinks::LinkToPeer(std::function<std::shared_ptr<grpc::ChannelCredentials>()> credentials) {
   const auto new_channel = [this, credentials = std::move(credentials)] {
     absl::MutexLock lock(&mutex_);
     const PeerLink* const link = ConnectedLink();
-    return link == nullptr ? nullptr : link->NewChannel(credentials);
+    return link == nullptr ? nullptr : link->NewChannel(credentials());
   };
   return {[this] { return IsConnected(); }, new_channel};
 }

@@ -4,6 +4,7 @@
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -135,8 +136,9 @@ class PeerLinks {
              uint64_t now_ms);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);
-  // For the Proxy of a pair, which has one peer. credentials: for its channels; null for plain text.
-  PrimaryLink LinkToPeer(std::shared_ptr<grpc::ChannelCredentials> credentials);
+  // For the Proxy of a pair, which has one peer. credentials: returns those for a new channel, or null for
+  // plain text. It runs on any thread.
+  PrimaryLink LinkToPeer(std::function<std::shared_ptr<grpc::ChannelCredentials>()> credentials);
   // Whether the stream to any peer is open. Thread-safe.
   bool IsConnected();
   // Ends all links and opens no more. Thread-safe.
