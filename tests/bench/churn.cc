@@ -22,12 +22,12 @@ constexpr absl::Duration kChurnWriteInterval = absl::Milliseconds(5);  // 10,000
 // Does not divide the other interval, so that the Puts meet every phase of the load.
 constexpr absl::Duration kProbeInterval = absl::Microseconds(10'700);
 
-// A node and its two clients.
+// The nodes, and the two clients of one of them.
 class Churn {
  public:
-  Churn(Cluster* node, size_t value_bytes, bool expires)
-      : node_(*node),
-        stub_(kv::v1::KvService::NewStub(Connect(node->Target(0), 1)[0])),
+  Churn(Cluster* nodes, int node, size_t value_bytes, bool expires)
+      : nodes_(*nodes),
+        stub_(kv::v1::KvService::NewStub(Connect(nodes->Target(node), 1)[0])),
         value_bytes_(value_bytes),
         expires_(expires) {}
 
@@ -35,14 +35,14 @@ class Churn {
     const absl::Time start = absl::Now();
     const absl::Time end = start + duration;
     auto p99_ms = std::async(std::launch::async, [&] { return ProbeUntil(end); });
-    const double cpu_seconds = node_.CpuSeconds();
+    const double cpu_seconds = nodes_.CpuSeconds();
     const uint64_t keys_before = keys_;
     for (absl::Time due = start; absl::Now() < end; due += kChurnWriteInterval) {
       absl::SleepFor(due - absl::Now());
       if (absl::Status status = WriteNewKeys(); !status.ok()) return status;
     }
     const auto keys = static_cast<double>(keys_ - keys_before);
-    const double cpu_us = 1e6 * (node_.CpuSeconds() - cpu_seconds);
+    const double cpu_us = 1e6 * (nodes_.CpuSeconds() - cpu_seconds);
     const absl::StatusOr<double> probed = p99_ms.get();
     if (!probed.ok()) return probed.status();
     return ChurnCost{keys / absl::ToDoubleSeconds(duration), cpu_us / keys, *probed};
@@ -86,7 +86,7 @@ class Churn {
     return latencies_ms[latencies_ms.size() * 99 / 100];
   }
 
-  Cluster& node_;
+  Cluster& nodes_;
   const std::unique_ptr<kv::v1::KvService::Stub> stub_;
   const size_t value_bytes_;
   const bool expires_;
@@ -94,26 +94,32 @@ class Churn {
   uint64_t keys_ = 0;
 };
 
-absl::StatusOr<ChurnCost> MeasureChurnCost(const Options& options, const std::string& directory,
-                                           bool expires) {
-  const absl::StatusOr<std::unique_ptr<Cluster>> node =
-      Cluster::Start(options.node_program, "sync", directory, 1);
+absl::StatusOr<ChurnCost> MeasureChurnCost(const Options& options, ChurnTarget target,
+                                           const std::string& directory, bool expires) {
+  const bool is_pair = target == ChurnTarget::kPair;
+  const absl::StatusOr<std::unique_ptr<Cluster>> nodes =
+      Cluster::Start(options.node_program, "sync", directory, is_pair ? 2 : 1,
+                     is_pair ? RedisPorts::kPrimary : RedisPorts::kWithout);
+  if (!nodes.ok()) return nodes.status();
+  const absl::StatusOr<int> node = is_pair ? (*nodes)->WaitForPrimary() : 0;
   if (!node.ok()) return node.status();
-  Churn churn(node->get(), options.value_bytes, expires);
+  Churn churn(nodes->get(), *node, options.value_bytes, expires);
   const absl::Duration quarter = absl::Milliseconds(options.churn_ms) / 4;
   absl::StatusOr<ChurnCost> cost = churn.Run(3 * quarter);
   if (cost.ok()) cost = churn.Run(quarter);
-  if (absl::Status status = (*node)->Stop(); !status.ok()) return status;
+  if (absl::Status status = (*nodes)->Stop(); !status.ok()) return status;
   return cost;
 }
 
 }  // namespace
 
-absl::StatusOr<ChurnResult> MeasureChurn(const Options& options, const std::string& directory) {
+absl::StatusOr<ChurnResult> MeasureChurn(const Options& options, ChurnTarget target,
+                                         const std::string& directory) {
   const absl::StatusOr<ChurnCost> without =
-      MeasureChurnCost(options, directory + "-without", /*expires=*/false);
+      MeasureChurnCost(options, target, directory + "-without", /*expires=*/false);
   if (!without.ok()) return without.status();
-  const absl::StatusOr<ChurnCost> with = MeasureChurnCost(options, directory + "-with", /*expires=*/true);
+  const absl::StatusOr<ChurnCost> with =
+      MeasureChurnCost(options, target, directory + "-with", /*expires=*/true);
   if (!with.ok()) return with.status();
   return ChurnResult{*without, *with};
 }

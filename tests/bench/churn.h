@@ -12,7 +12,7 @@ namespace lamppost::bench {
 // Of the last quarter of the load.
 struct ChurnCost {
   double keys_per_second = 0;
-  double cpu_us_per_key = 0;  // Of the node, including the removal of expired keys and of their tombstones.
+  double cpu_us_per_key = 0;  // Of all nodes, including the removal of expired keys and of their tombstones.
   double put_p99_ms = 0;      // Of single Puts of another client.
 };
 
@@ -21,8 +21,12 @@ struct ChurnResult {
   ChurnCost with_expiry;
 };
 
-// Starts a node of its own below `directory` for each of the two loads.
-absl::StatusOr<ChurnResult> MeasureChurn(const Options& options, const std::string& directory);
+enum class ChurnTarget { kNode, kPair };
+
+// Starts nodes of its own below `directory` for each of the two loads. At a pair, the clients use the
+// primary.
+absl::StatusOr<ChurnResult> MeasureChurn(const Options& options, ChurnTarget target,
+                                         const std::string& directory);
 
 }  // namespace lamppost::bench
 

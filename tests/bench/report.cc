@@ -86,6 +86,11 @@ std::string RatioLines(const Report& report) {
     add("p99 of Puts beside expiring keys", "beside keys without an expiry",
         with.put_p99_ms / without.put_p99_ms);
   }
+  if (report.pair_churn) {
+    const auto& [without, with] = *report.pair_churn;
+    add("processor time of an expiring key at a pair", "a key without an expiry",
+        with.cpu_us_per_key / without.cpu_us_per_key);
+  }
   return text;
 }
 
@@ -149,6 +154,11 @@ std::string ChurnLine(const char* name, const ChurnCost& cost) {
                          cost.keys_per_second, cost.cpu_us_per_key, cost.put_p99_ms);
 }
 
+std::string ChurnLines(const char* where, const ChurnResult& result) {
+  return absl::StrCat("\nNEW KEYS at ", where, "\n", ChurnLine("without an expiry", result.without_expiry),
+                      ChurnLine("expiring after 1 s", result.with_expiry));
+}
+
 ordered_json Json(const PageTimes& times) {
   return {{"all_gets_p50_ms", times.all_gets.p50_ms},
           {"all_gets_p99_ms", times.all_gets.p99_ms},
@@ -181,6 +191,10 @@ ordered_json Json(const ChurnCost& cost) {
   return {{"keys_per_second", cost.keys_per_second},
           {"cpu_us_per_key", cost.cpu_us_per_key},
           {"put_p99_ms", cost.put_p99_ms}};
+}
+
+ordered_json Json(const ChurnResult& result) {
+  return {{"without_expiry", Json(result.without_expiry)}, {"with_expiry", Json(result.with_expiry)}};
 }
 
 ordered_json Json(const Throughput& side) {
@@ -242,11 +256,9 @@ std::string ToTable(const Report& report) {
     absl::StrAppendFormat(&text, "\nIDLE NODE: %.2f %% of a processor\n", *report.idle_cpu_percent);
   }
   if (report.catch_up) absl::StrAppend(&text, "\n", CatchUpLines(*report.catch_up));
-  if (report.churn) {
-    absl::StrAppend(&text, "\nNEW KEYS at one node\n",
-                    ChurnLine("without an expiry", report.churn->without_expiry),
-                    ChurnLine("expiring after 1 s", report.churn->with_expiry));
-  }
+  if (report.churn) absl::StrAppend(&text, ChurnLines("one node", *report.churn));
+  if (report.pair_churn)
+    absl::StrAppend(&text, ChurnLines("a pair, both nodes together", *report.pair_churn));
   for (const std::string& note : report.notes) absl::StrAppend(&text, "\n", note, "\n");
   absl::StrAppendFormat(&text, "\n%.0f s in total\n", report.seconds);
   return text;
@@ -274,10 +286,8 @@ std::string ToJson(const Report& report) {
   for (const Ratio& ratio : report.ratios) json["ratios"].push_back(Json(ratio));
   if (report.idle_cpu_percent) json["idle_cpu_percent"] = *report.idle_cpu_percent;
   if (report.catch_up) json["catch_up"] = Json(*report.catch_up);
-  if (report.churn) {
-    json["churn"] = {{"without_expiry", Json(report.churn->without_expiry)},
-                     {"with_expiry", Json(report.churn->with_expiry)}};
-  }
+  if (report.churn) json["churn"] = Json(*report.churn);
+  if (report.pair_churn) json["pair_churn"] = Json(*report.pair_churn);
   json["notes"] = report.notes;
   json["seconds"] = report.seconds;
   return json.dump(2) + "\n";

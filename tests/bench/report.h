@@ -29,6 +29,7 @@ struct Report {
   std::optional<double> idle_cpu_percent;
   std::optional<CatchUpResult> catch_up;
   std::optional<ChurnResult> churn;
+  std::optional<ChurnResult> pair_churn;
   std::vector<std::string> notes;  // Such as the skipped parts, with the reason.
   double seconds = 0;              // Of the whole run.
 };

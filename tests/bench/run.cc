@@ -410,9 +410,13 @@ class Runner {
   absl::Status ChurnOfKeys() {
     if (!options_.parts.churn) return absl::OkStatus();
     PrintProgress("new keys, without and with an expiry");
-    const absl::StatusOr<ChurnResult> result = MeasureChurn(options_, Path("churn"));
-    if (result.ok()) report_->churn = *result;
-    return result.status();
+    const absl::StatusOr<ChurnResult> at_node = MeasureChurn(options_, ChurnTarget::kNode, Path("churn"));
+    if (!at_node.ok()) return at_node.status();
+    report_->churn = *at_node;
+    const absl::StatusOr<ChurnResult> at_pair =
+        MeasureChurn(options_, ChurnTarget::kPair, Path("pair-churn"));
+    if (at_pair.ok()) report_->pair_churn = *at_pair;
+    return at_pair.status();
   }
 
   std::function<double()> EchoCpu() {
