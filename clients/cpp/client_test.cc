@@ -475,12 +475,12 @@ TEST_F(PairClientTest, MovesAnIncrementWithTheCallersId) {
   EXPECT_EQ(TakeAttempts(), "1 2 ");
 }
 
-TEST_F(PairClientTest, AFailedConditionIsFinalUnlessAnAttemptMayStillRun) {
-  for (const auto& [first, outcome] : {std::pair(kLost, Outcome::kFailed), {kSlow, Outcome::kUnknown}}) {
+TEST_F(PairClientTest, AFailedConditionIsFinalEvenAfterAnAttemptThatMayStillArrive) {
+  for (const absl::Status& first : {kLost, kSlow}) {
     network_.Add(first);
     network_.Add(MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED", "taken"));
     Client client(OptionsFor({1, 2}), network_.Environment());
-    EXPECT_EQ(client.Put("lock", TextValue("1"), locking_).outcome, outcome) << first;
+    EXPECT_EQ(client.Put("lock", TextValue("1"), locking_).outcome, Outcome::kFailed) << first;
   }
 }
 

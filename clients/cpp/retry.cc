@@ -44,7 +44,6 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
       MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
   size_t id_node = node;
-  bool may_run_late = false;  // An attempt has timed out, and may still wait in a node that hangs.
   while (true) {
     const int64_t start_us = time.NowUs();
     const int64_t attempt_timeout_ms = policy.AttemptTimeoutMs(start_us / 1000);
@@ -73,10 +72,8 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                           (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);
     const bool is_pair = is_bound || IsFromPair(end.status) ? IsPairAfter(end.status, node, deadline_ms)
                                                             : shape_ == Shape::kPair;
-    // A pair checks a condition only if no earlier attempt has taken effect.
-    may_run_late |= end.reach == Reach::kSent && absl::IsDeadlineExceeded(end.status);
-    if (is_pair && !may_run_late && ErrorReason(end.status) == reasons::kConditionFailed)
-      worst = Effect::kNone;
+    // A pair checks a condition only if no earlier attempt has taken effect, and then lets none take effect.
+    if (is_pair && ErrorReason(end.status) == reasons::kConditionFailed) worst = Effect::kNone;
 
     RetryDecision decision;
     if (end.status.ok()) {
@@ -177,7 +174,7 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, size
                     names_node ? RequestIdAt(spec.request_id, options_.nodes[id_node]) : spec.request_id);
   }
   if (needs_request_id && spec.failover != Failover::kAlways && shape_ != Shape::kPair)
-    absl::StrAppend(&message, "; retry it only at the node that may have applied it",
+    absl::StrAppend(&message, "; in a cluster, retry it only at the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);
   return end;

@@ -51,7 +51,7 @@ bool Same(const std::vector<Member>& a, const std::vector<Member>& b) {
 
 bool Same(const RequestRecord& a, const RequestRecord& b) {
   return a.tag == b.tag && a.version == b.version && a.sum == b.sum && a.added == b.added &&
-         a.removed == b.removed;
+         a.removed == b.removed && a.outcome == b.outcome && a.key_fingerprint == b.key_fingerprint;
 }
 
 bool Same(const Version& a, const Version& b) {

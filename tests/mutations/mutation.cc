@@ -355,6 +355,20 @@ constexpr Description kAll[] = {
     {Mutation::kReadersUnshared, Part::kStore, "readers-unshared"},
     // A primary acknowledges a write that its replica lacks.
     {Mutation::kReplicaNotAwaited, Part::kStore, "replica-not-awaited"},
+    // A node of a pair that does not serve removes the expired values that it has written.
+    {Mutation::kReplicaExpires, Part::kStore, "replica-expires"},
+    // A former primary cannot undo the removal of an expired value.
+    {Mutation::kFinalRemoval, Part::kStore, "final-removal"},
+    // A reply does not wait until such a removal is confirmed.
+    {Mutation::kRemovalNotHeld, Part::kStore, "removal-not-held"},
+    // A marked retry without an effect stores no request id.
+    {Mutation::kDeclinedRetryForgotten, Part::kStore, "declined-retry-forgotten"},
+    // The first attempt of a pipelined write without an effect stores no request id.
+    {Mutation::kDeclinedBatchForgotten, Part::kStore, "declined-batch-forgotten"},
+    // Only the node that has run a write without an effect knows its request id.
+    {Mutation::kOutcomeStaysLocal, Part::kStore, "outcome-stays-local"},
+    // The answer to such a write does not wait until its request id is confirmed.
+    {Mutation::kOutcomeNotHeld, Part::kStore, "outcome-not-held"},
 };
 
 }  // namespace

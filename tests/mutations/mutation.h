@@ -194,6 +194,13 @@ enum class Mutation {
   kSweepsUnconfirmed,
   kReadersUnshared,
   kReplicaNotAwaited,
+  kReplicaExpires,
+  kFinalRemoval,
+  kRemovalNotHeld,
+  kDeclinedRetryForgotten,
+  kDeclinedBatchForgotten,
+  kOutcomeStaysLocal,
+  kOutcomeNotHeld,
 };
 
 namespace mutation {

@@ -43,8 +43,7 @@ class GrpcClient(Client):
                 except lamppost.ConditionFailed:
                     return False
                 except lamppost.OutcomeUnknown as error:
-                    # With this reason, an attempt that has timed out may still run. No retry can exclude that.
-                    if not self._insists or error.reason == "CONDITION_FAILED":
+                    if not self._insists:
                         raise ConnectionError(error) from error
                     assert time.monotonic() < deadline_s, f"the outcome of {words} stays unknown"
                     request_id = error.request_id

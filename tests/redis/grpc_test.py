@@ -110,6 +110,17 @@ class PairWithoutRedisTest(ServerTest):
         self.assertEqual((reason_of(late), late.get("found")), (None, None))
         self.assertNotIn("expiresAt", self.a.post(KV + "Get", key="lock"))
 
+    def test_a_request_id_has_one_answer_through_changes_of_the_primary(self):
+        take = {"key": "lock", "value": {"text": "mine"}, "condition": {"exists": False}, "requestId": "take"}
+        put(self.a, "lock", "owner")
+        self.assertEqual(reason_of(self.a.post(KV + "Put", retry=True, **take)), "CONDITION_FAILED")
+        self.a.post(KV + "Delete", key="lock")
+        for node in self.b, self.a:
+            make_primary(node, [self.a, self.b])
+            wait_for(f"{node.id} to serve", lambda node=node: get(node, "lock") is None)
+            self.assertEqual(reason_of(node.post(KV + "Put", **take)), "CONDITION_FAILED")
+        self.assertIsNone(get(self.a, "lock"))
+
     def test_large_values_and_bulk_writes_pass_the_replica(self):
         large = "x" * (1 << 20)
         put(self.b, "large", large)

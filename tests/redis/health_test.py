@@ -9,7 +9,8 @@ import time
 
 from tests.redis.resp import Error
 from tests.redis.servers import RedisNode, ServerTest, make_primary, wait_until_in_sync
-from tests.support.nodes import NEW_MOUNTS, PROGRAMS, Node, cluster, enter_namespace, wait_for, wait_until_converged
+from tests.support.nodes import (NEW_MOUNTS, PROGRAMS, TIMEOUT_S, Node, cluster, enter_namespace, wait_for,
+                                 wait_until_converged)
 
 MIB = 1 << 20
 DISK_BYTES = 48 * MIB
@@ -36,6 +37,10 @@ class SmallDisk:
     def cut_power(self):
         super().cut_power()
         LIBC.umount(bytes(self.data))
+
+    def resize(self, disk_bytes):
+        remount = 32
+        assert LIBC.mount(b"test", bytes(self.data), b"tmpfs", remount, b"size=%d" % disk_bytes) == 0
 
     def is_full(self):
         return self.json("status").get("write_refusal") == "WRITE_REFUSAL_DISK_FULL"
@@ -268,10 +273,31 @@ class FullDiskTest(HealthTest):
             wait_for("the space to come back", lambda node=node: shutil.disk_usage(node.data).used < 12 * MIB)
             self.await_room(node)
 
+    def test_expiry_frees_two_disks_that_large_values_have_filled(self):
+        """The undo log copies more than the reserve, and the store begins a flush in the middle of that."""
+        disk_bytes = 112 * MIB
+        a, b = self.start("AB")
+        for node in a, b:
+            node.stop()
+            node.resize(disk_bytes)
+            node.options[node.options.index("--disk-reserve-bytes") + 1] = 4 * MIB
+            node.start()
+        wait_until_in_sync(a, b)
+        expiry = "EXAT", int(time.time()) + 12  # On a slow machine, the disks do not get full before that.
+        for i in range(disk_bytes // MIB):
+            if isinstance(wait_for("a reply", lambda i=i: a.call("SET", i, os.urandom(10**6), *expiry)), Error):
+                break
+
+        def has_room(node):
+            node.assert_running()
+            return shutil.disk_usage(node.data).used < disk_bytes // 3
+
+        wait_for("the space to come back", lambda: all([has_room(a), has_room(b)]), 2 * TIMEOUT_S)
+        self.await_room(a)
+
     def start_with_a_large_peer(self):
         a, b = self.start("AB")
-        remount = 32
-        assert LIBC.mount(b"test", bytes(b.data), b"tmpfs", remount, b"size=%d" % (8 * DISK_BYTES)) == 0
+        b.resize(8 * DISK_BYTES)
         make_primary(b, [a, b])
         a.call("SET", "kept", 1)
         return a, b

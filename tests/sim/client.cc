@@ -1,6 +1,7 @@
 #include "tests/sim/client.h"
 
 #include <algorithm>
+#include <memory>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -175,14 +176,16 @@ void Client::Try() {
   request.attempt = job_->attempt;
   request.clock = ++clock_;
   request.proposal = job_->proposal;
+  if (job_->client_operation.is_pipelined) request.proposal.pipeline = std::make_shared<kv::Pipeline>();
   if (IsTransaction(job_->client_operation.act)) request.transaction = job_->client_operation;
   request.keys = job_->keys;
   const ClientOperation& planned = job_->client_operation;
   request.is_redis = job_->is_redis =
       plan_.IsPair() && (request.transaction || planned.may_renew || (!IsWrite() && !HasSession()));
   request.cannot_wait = planned.cannot_wait;
-  request.deadline_us = job_->start_us + 1000 * planned.timeout_ms;
-  job_->proposal.may_have_run_elsewhere = plan_.IsPair();
+  if (!job_->proposal.is_retry) request.delay_ms = planned.late_ms;
+  request.deadline_us = job_->start_us + 1000 * (request.delay_ms + planned.timeout_ms);
+  job_->proposal.is_retry = true;
   if (HasSession() && !request.is_redis) job_->session = session_;
   (IsWrite() ? request.proposal.session : request.session) = job_->session;
   env_.scheduler->AfterMs(planned.timeout_ms, [this, attempt = job_->attempt] { TimedOut(attempt); });
@@ -253,6 +256,9 @@ void Client::OnReply(const Reply& reply) {
   if (job_->client_operation.named && reply.written.version.counter != 0) {
     last_id_ = job_->proposal.request_id;
     last_id_node_ = job_->node;
+  }
+  if (job_->client_operation.named &&
+      (reply.written.version.counter != 0 || job_->client_operation.is_pipelined)) {
     acknowledged_.push_back(*job_);
     acknowledged_.back().stays = !plan_.IsPair();
   }

@@ -3,7 +3,7 @@
 // Reads, and writes with a request id, are retried, possibly at another node, if there is no answer or only a
 // temporary error. A write without an id is tried once. After a crash, the client repeats the interrupted
 // operation with the same id if it may be retried. In a cluster, an increment stays with a node once it may
-// have had an effect there. At a pair, each retry is marked, and goes to either node.
+// have had an effect there. Each retry is marked. At a pair, it goes to either node.
 //
 // A client with a session sends it with each attempt and merges the sessions of the answers. It drops the
 // session if the last attempt of an operation fails with SESSION_AHEAD, because the missing writes may have
@@ -91,7 +91,7 @@ class Client {
   std::deque<ClientOperation> waiting_;
   std::optional<Job> job_;
   std::function<void(const history::Operation&)> on_end_;
-  std::vector<Job> acknowledged_;  // The writes with a request id, for Act::kRepeat.
+  std::vector<Job> acknowledged_;  // For Act::kRepeat: writes with a request id, and an effect or a stream.
   std::string last_id_;            // The latest acknowledged request id.
   NodeIndex last_id_node_ = 0;     // The node that acknowledged it.
 };

@@ -105,6 +105,46 @@ void DrawPatience(Plan* plan, Random random) {
   }
 }
 
+// Lets some first attempts arrive after their retries. Without a witness, such an attempt could run on the
+// other side of a cut, as any unmarked one can.
+void DrawLateAttempts(Plan* plan, Weather weather, Random random) {
+  const uint64_t percent = plan->HasWitness() || weather == Weather::kMild ? random.Pick({0, 10, 40}) : 0;
+  for (ClientOperation& operation : plan->client_operations) {
+    if (!operation.named || !random.Percent(percent)) continue;
+    operation.timeout_ms = std::min<uint64_t>(operation.timeout_ms, 300);
+    operation.late_ms = random.Pick({400, 1000, 4000, 8000});
+  }
+}
+
+// Turns some writes with a request id into batches of streams.
+void DrawPipelining(Plan* plan, Random random) {
+  const uint64_t percent = random.Pick({0, 0, 0, 50});
+  for (ClientOperation& operation : plan->client_operations)
+    operation.is_pipelined = operation.named && random.Percent(percent);
+}
+
+// Adds clients that try to take two locks with an expiry. Then they renew or release a lock with a condition
+// on its version, or let it expire.
+void DrawLocks(Plan* plan, Random random) {
+  const uint64_t ttl_ms = random.Pick({100, 700, 3000});
+  for (size_t left = random.Pick({0, 0, 30, 100}); left > 0; --left) {
+    ClientOperation operation = {.at_ms = random.Below(plan->faults_end_ms),
+                                 .client = random.Below(plan->clients),
+                                 .node = random.Below(plan->nodes),
+                                 .keys = {kFirstLockKey + random.Below(2)},
+                                 .named = true,
+                                 .ttl_ms = ttl_ms,
+                                 .guard = Guard::kAbsent};
+    plan->client_operations.push_back(operation);
+    operation.at_ms += random.Below(ttl_ms);
+    if (operation.at_ms >= plan->faults_end_ms || random.Percent(50)) continue;
+    operation.act = random.Pick({Act::kExpire, Act::kDelete});
+    if (operation.act == Act::kDelete) operation.ttl_ms = 0;
+    operation.guard = Guard::kVersion;
+    plan->client_operations.push_back(std::move(operation));
+  }
+}
+
 // Turns some of the Puts into late retries.
 void DrawRepeats(Plan* plan, Random random) {
   for (ClientOperation& operation : plan->client_operations) {
@@ -411,8 +451,9 @@ Plan DrawPlan(uint64_t seed) {
   plan.seed = seed;
   plan.shape = ShapeOf(seed);
   plan.faults_end_ms = plan.IsPair() ? 0 : random.Pick({2000, 6000, 15000});
+  const Weather weather = plan.IsPair() ? DrawPair(&plan, &random) : Weather::kChaos;
   if (plan.IsPair()) {
-    DrawPairStrikes(&plan, DrawPair(&plan, &random), &random);
+    DrawPairStrikes(&plan, weather, &random);
     DrawClientOperations(&plan, &random);
   } else {
     DrawCluster(&plan, &random);
@@ -444,7 +485,12 @@ Plan DrawPlan(uint64_t seed) {
     plan.short_disks = disks.Percent(50) ? all : disks.Between(1, all);
   }
   DrawRepeats(&plan, random.Fork('r'));
-  if (plan.IsPair()) DrawPatience(&plan, random.Fork('p'));
+  if (plan.IsPair()) {
+    DrawLocks(&plan, random.Fork('k'));
+    DrawPatience(&plan, random.Fork('p'));
+    DrawLateAttempts(&plan, weather, random.Fork('a'));
+  }
+  DrawPipelining(&plan, random.Fork('b'));
   AddKeysOfOldDisks(&plan);
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

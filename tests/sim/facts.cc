@@ -281,7 +281,8 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
     kv::Proposal& proposal = proposed->second.proposal;
     if (reply.result.ok() && reply.result->version.counter != 0) {
       group.answered.push_back({std::move(proposal), *reply.result});
-    } else if (reply.result.ok() || ErrorReason(reply.result.status()) == "CONDITION_FAILED") {
+    } else if (!IsReplay(reply.result) &&
+               (reply.result.ok() || ErrorReason(reply.result.status()) == "CONDITION_FAILED")) {
       declined_.push_back({std::move(proposal), !reply.result.ok()});
     }
     view.proposed.erase(proposed);
@@ -472,6 +473,17 @@ bool HasGivenUpNow(const Node& node, NodeIndex other) {
   return absl::c_any_of(node.replica().peers(), [&](const kv::Peer& peer) {
     return peer.is_given_up() && peer.address() == NodeId(other);
   });
+}
+
+bool IsDeclined(const absl::StatusOr<kv::WriteResult>& result) {
+  if (result.ok()) return result->version.counter == 0;
+  constexpr const char* kReasons[] = {"CONDITION_FAILED", "WRONG_TYPE", "VALUE_NOT_INTEGER",
+                                      "COUNTER_OVERFLOW"};
+  return absl::c_linear_search(kReasons, ErrorReason(result.status()));
+}
+
+bool IsReplay(const absl::StatusOr<kv::WriteResult>& result) {
+  return result.ok() ? result->replayed : ErrorMetadata(result.status()).contains("replayed");
 }
 
 model::Command CommandOf(const kv::Operation& operation) {
@@ -890,6 +902,8 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   const auto note = [&](const Timestamp& version, kv::ProposalId id) { proposals[version].insert(id); };
   for (const kv::Reply& reply : output.replies) {
     if (const std::optional<Timestamp> version = DoneBy(reply)) note(*version, reply.id);
+    if (IsDeclined(reply.result) && !IsReplay(reply.result))
+      internal_writes_ += KeepsAnyOutcome(view.proposed.at(reply.id).proposal) ? 1 : 0;
   }
   for (const auto& held : this->node(node).replica().held_replies()) note(held.result.version, held.id);
 

@@ -41,6 +41,10 @@ struct KeyState {
 std::string StoredKeyOf(const kv::Conflict& conflict);
 // Whether the node says that it has given up the other one.
 bool HasGivenUpNow(const Node& node, NodeIndex other);
+// Whether the data has decided that a write has no effect, and whether a stored request id has given a
+// result.
+bool IsDeclined(const absl::StatusOr<kv::WriteResult>& result);
+bool IsReplay(const absl::StatusOr<kv::WriteResult>& result);
 // Translates a client's operation for the model.
 model::Command CommandOf(const kv::Operation& operation);
 
@@ -121,7 +125,8 @@ class Facts : public TimedObserver {
     kv::Proposal proposal;
     kv::WriteResult result;
   };
-  // A write that the current group has left undone because of a condition, or because it had no effect.
+  // A write that the current group has left undone because of a condition, or because it had no effect. A
+  // replay does not count.
   struct Declined {
     kv::Proposal proposal;
     bool has_failed = false;
@@ -216,8 +221,8 @@ class Facts : public TimedObserver {
   const std::vector<Timestamp>& IssuedBy(NodeIndex node) const { return views_[node].issued; }
   // All writes in the node's group, from its OnAttempted until its OnCommitted.
   const std::vector<Write*>& UncommittedAt(NodeIndex node) const { return views_[node].uncommitted; }
-  // The number of writes in the current group that no client requested, and of the transactions, which may
-  // take a timestamp without writing.
+  // The number of writes in the current group that no client requested, and of the transactions and stored
+  // outcomes, which may take a timestamp without writing.
   uint64_t internal_writes() const { return internal_writes_; }
   // The keys whose released version was missing when the latest node started.
   const std::vector<std::string>& missing() const { return missing_; }
@@ -226,6 +231,11 @@ class Facts : public TimedObserver {
   // `earlier`, or it replaced `earlier`, or it replaced a version whose writer knew `earlier`. Unset if this
   // depends on a write with inexact knowledge.
   std::optional<bool> Knew(const Write& later, const Timestamp& earlier, const std::string& key) const;
+
+  // Whether the request id of this attempt keeps its outcome even if IsDeclined.
+  bool KeepsAnyOutcome(const kv::Proposal& attempt) const {
+    return !attempt.request_id.empty() && (attempt.pipeline || (attempt.is_retry && plan_.IsPair()));
+  }
 
   bool IsUndone(const Timestamp& timestamp) const;
   // Returns an acknowledged write that the vector does not cover, or null.

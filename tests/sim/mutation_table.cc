@@ -199,6 +199,13 @@ MutationTable StoreMutations(const std::string& plans) {
       {"sweeps-unconfirmed", {"sweep"}, kWitness},
       {"readers-unshared", {"share"}, kPair},
       {"replica-not-awaited", {"complete"}, kWitness, "primary_is_lost_in_a_cut.plan"},
+      {"replica-expires", {"versions"}, kWitness},
+      {"final-removal", {"versions"}, 890},
+      {"removal-not-held", {"sessions"}, kWitness},
+      {"declined-retry-forgotten", {"once"}, kWitness},
+      {"declined-batch-forgotten", {"I10"}},
+      {"outcome-stays-local", {"once"}, kWitness},
+      {"outcome-not-held", {"once"}, kWitness, "retry_declined_in_a_cut.plan"},
   };
   return table;
 }

@@ -454,20 +454,22 @@ void Node::Read(const Request& request) {
     return Answer(request, std::move(reply));
   }
   reply.unix_ms = std::min(WallMs(), read_unix_ms_max_);
-  reply.session = view_->version_vector;
+  reply.session = WritesForSessions();
+  reply.session.RaiseAll(request.session);
   kv::RecordDecoder decoder(&replica_->data_state().dictionary);
   const auto add = [&](std::string key, absl::string_view bytes) {
     absl::StatusOr<kv::Version> version = decoder.Decode(bytes);
     if (!version.ok()) {
       reply.status = version.status();
-    } else if (version->IsVisible(reply.unix_ms)) {
-      history::Item item;
-      item.key = std::move(key);
-      item.value = kv::ToString(*version->value);
-      item.version = version->timestamp;
-      reply.items.push_back(std::move(item));
-      kv::RaiseByRead(version->timestamp, port_ ? committed_writes_ : view_->version_vector, &reply.session);
+      return;
     }
+    kv::RaiseByRead(version->timestamp, port_ ? committed_writes_ : view_->version_vector, &reply.session);
+    if (!version->IsVisible(reply.unix_ms)) return;
+    history::Item item;
+    item.key = std::move(key);
+    item.value = kv::ToString(*version->value);
+    item.version = version->timestamp;
+    reply.items.push_back(std::move(item));
   };
   const std::unique_ptr<kv::StoreReader> store = port_ ? disk_->Snapshot() : disk_->ReaderOf(view_->snapshot);
   for (const std::string& key : request.keys) {
@@ -508,9 +510,14 @@ void Node::Answer(const Request& request, Reply reply, const kv::KeySet& keys) {
   env_.reply(std::move(reply));
 }
 
+// At a pair, these are the writes that the server uses. A cluster uses the most that would be right.
+const kv::VersionVector& Node::WritesForSessions() const {
+  return port_ ? view_->last_writes : view_->version_vector;
+}
+
 void Node::Stamp(const Request& request, Reply* reply) {
   if (request.IsWrite() && reply->status.ok()) {
-    reply->session = view_->version_vector;
+    reply->session = WritesForSessions();
     const auto& [counter, origin] = reply->written.version;
     if (counter != 0) reply->session.Raise(origin, counter);
   }

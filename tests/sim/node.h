@@ -238,6 +238,7 @@ class Node : public Endpoint {
   void Propose(Request request);
   // keys: those whose unconfirmed writes the reply waits for at a pair.
   void Answer(const Request& request, Reply reply, const kv::KeySet& keys = {});
+  const kv::VersionVector& WritesForSessions() const;
   // Completes a reply that leaves now.
   void Stamp(const Request& request, Reply* reply);
 

@@ -120,6 +120,8 @@ constexpr uint64_t kSmallWindowBytes = 2000;
 // An operation with this many fields makes a large collection.
 constexpr size_t kLargeSize = 26;
 
+// In drawn plans, the two keys from this number on are locks.
+constexpr size_t kFirstLockKey = 500;
 // Most Puts of the keys from this number on write integers.
 constexpr size_t kFirstCounterKey = 1000;
 // In drawn plans, only the keys from this number on get maps and sets.
@@ -151,6 +153,8 @@ struct ClientOperation {
   // At a pair, the write ignores a full backlog. It stands for the ledger entries of a large merge.
   bool cannot_wait = false;
   uint64_t timeout_ms = kTimeoutMs;  // Of each attempt.
+  uint64_t late_ms = 0;              // The first attempt is stuck on its way for this long.
+  bool is_pipelined = false;         // It stands for a batch of a BulkWrite.
 
   static constexpr uint64_t kTimeoutMs = 800;
   // Whether a cluster rejects it, or has no protocol for it.

@@ -101,6 +101,8 @@ std::string ToText(const ClientOperation& client_operation) {
   if (client_operation.padding_bytes > 0) absl::StrAppend(&text, " padding=", client_operation.padding_bytes);
   if (client_operation.timeout_ms != ClientOperation::kTimeoutMs)
     absl::StrAppend(&text, " timeout=", client_operation.timeout_ms);
+  if (client_operation.late_ms > 0) absl::StrAppend(&text, " late=", client_operation.late_ms);
+  if (client_operation.is_pipelined) absl::StrAppend(&text, " pipelined");
   if (client_operation.guard != Guard::kNone) absl::StrAppend(&text, " if=", NameOf(client_operation.guard));
   if (client_operation.if_no_expiry) absl::StrAppend(&text, " if-no-expiry");
   if (client_operation.is_common) absl::StrAppend(&text, " common");
@@ -158,6 +160,10 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.padding_bytes);
     } else if (parts.first == "timeout") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.timeout_ms);
+    } else if (parts.first == "late") {
+      is_valid = absl::SimpleAtoi(parts.second, &client_operation.late_ms);
+    } else if (words[i] == "pipelined") {
+      is_valid = client_operation.is_pipelined = true;
     } else if (parts.first == "if") {
       is_valid = ReadName(parts.second, kGuards, &client_operation.guard);
     } else if (words[i] == "if-no-expiry") {

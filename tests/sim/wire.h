@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/proposal.h"
 #include "tests/history/history.h"
@@ -46,10 +47,11 @@ struct Request {
   std::optional<ClientOperation> transaction;
   std::vector<std::string> keys;  // The keys to read; empty: a scan of all keys.
   kv::VersionVector session;      // Only for a read. The session of a write is in its proposal.
+  uint64_t delay_ms = 0;          // It is stuck on its way for this long.
   // These four are only for a pair.
   bool cannot_wait = false;  // As in ClientOperation.
   bool is_redis = false;     // It uses the Redis protocol, which has no clocks and no sessions.
-  uint64_t deadline_us = 0;  // Its client gives up then.
+  uint64_t deadline_us = 0;  // As in gRPC, the timeout begins when the request arrives.
   uint64_t call = 0;         // Names it at the port of its node.
 
   bool IsWrite() const { return !proposal.operations.empty(); }
@@ -66,6 +68,11 @@ struct Reply {
   NodeIndex node = 0;    // That has answered. At a pair, it need not be the one that the client has asked.
   uint64_t unix_ms = 0;  // The time by which a read has judged expiries.
   std::map<std::string, model::Reading> contents;  // At a pair, a read also returns all elements.
+
+  absl::StatusOr<kv::WriteResult> result() const {
+    if (!status.ok()) return status;
+    return written;
+  }
 };
 
 }  // namespace lamppost::sim

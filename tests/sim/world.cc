@@ -57,6 +57,10 @@ class World::Bookkeeper : public Observer {
       if (!reply.result.ok() || reply.result->replayed || reply.result->version.counter == 0) continue;
       if (!events.insert(reply.result->version).second) ++world_->tally_.other["writes that share an event"];
     }
+    for (const kv::Reply& reply : output.replies) {
+      if (IsDeclined(reply.result) && IsReplay(reply.result))
+        ++world_->tally_.other["attempts that get an outcome without an effect again"];
+    }
     if (!output.batch.empty()) ++world_->tally_.other["commits"];
     for (const Facts::Removed& removed : world_->facts_.removed()) {
       ++world_->tally_.other[removed.is_tombstone            ? "tombstones collected"
@@ -65,6 +69,7 @@ class World::Bookkeeper : public Observer {
     }
     for (const Write* undone : world_->facts_.UndoneBy(node)) {
       ++world_->tally_.other[undone->is_eviction                    ? "undone evictions"
+                             : undone->internal                     ? "undone removals"
                              : undone->changes.size() >= kLargeSize ? "undone large writes"
                                                                     : "other undone writes"];
     }
@@ -237,7 +242,8 @@ uint64_t World::ClientLatencyUs() {
 }
 
 void World::Deliver(NodeIndex node, Request request) {
-  scheduler_.After(ClientLatencyUs(), [this, node, request = std::move(request)]() mutable {
+  const uint64_t way_us = ClientLatencyUs() + 1000 * request.delay_ms;
+  scheduler_.After(way_us, [this, node, request = std::move(request)]() mutable {
     if (nodes_[node]->IsServing()) return nodes_[node]->OnRequest(std::move(request));
     sim::Reply refused;
     refused.client = request.client;

@@ -13,7 +13,7 @@ import grpc
 
 from lamppost import request_ids
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
-from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Code, Failure, Interruption, OtherNode
+from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Failure, Interruption, OtherNode
 from lamppost.fork import GUARD
 from lamppost.link import Address, Link
 from lamppost.server import Server
@@ -121,7 +121,6 @@ class _Operation:
         self._has_stayed = False
         self._is_at_pair = False
         self._knows_shape = False
-        self._may_run_late = False  # An attempt has timed out, and may still wait in a node that hangs.
         if self._marks_retries:
             # Only an earlier operation makes an id that names its destination. Any other id may be new.
             request.retry = bool(self._counts_at) or any(map(self._is_suggested, self._servers))
@@ -258,13 +257,11 @@ class _Operation:
             self._note_pair()
         if self._marks_retries and failure.may_have_had_effect:
             self._request.retry = True
-        self._may_run_late |= failure.was_sent and failure.code == Code.DEADLINE_EXCEEDED
         is_pinned_node = self._counts_at and failure.was_sent
         if self._has_effect and (failure.may_have_had_effect or is_pinned_node):
             self._may_be_done_at.add(server)
         if failure.depends_on_data and self._is_at_pair:
-            if not self._may_run_late:
-                self._may_be_done_at.clear()
+            self._may_be_done_at.clear()
         elif failure.depends_on_data:
             self._may_be_done_at -= set(self._servers) if self._kind == Kind.INCREMENT else {server}
         is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()

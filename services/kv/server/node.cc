@@ -871,8 +871,7 @@ bool Node::IsQuiet(uint64_t ms) const {
   // A copy of a member repeats its greeting. To tell it from the member, this node needs recent answers of
   // the member, and so frequent heartbeats.
   if (MonotonicMs() - last_refusal_ms_ < 2 * replica_->options().refused_retry_ms) return false;
-  // A node has to delete its values when they expire.
-  return UnixMs() + ms < replica_->first_expiry_unix_ms();
+  return UnixMs() + ms < replica_->FirstExpiryUnixMs();
 }
 
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(

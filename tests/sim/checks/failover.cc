@@ -187,19 +187,59 @@ void SkippedDeletionsMissNothing::OnSkippedDeletion(NodeIndex node, const std::s
   }
 }
 
-void RetriesRunOnce::OnProposed(NodeIndex, const kv::Proposal& proposal, const kv::VersionVector&) {
+void OnlyClientsChangeVersions::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
+  if (!facts().plan().HasWitness() || !facts().KeepsPromises()) return;
+  for (const Write* write : facts().UncommittedAt(node)) {
+    for (const Write::Change& change : write->changes) {
+      if (!kv::IsClientKey(change.key)) continue;
+      Compared();
+      if (write->internal && change.value)
+        Violated(absl::StrCat(NodeId(node), " gives ", change.key, " the version ",
+                              ToString(write->timestamp), ", although no client has written it"));
+    }
+  }
+}
+
+void SessionsAreConfirmed::OnCommitted(NodeIndex node, const kv::Output&) {
+  ever_committed_[node].RaiseAll(facts().node(node).committed_writes());
+}
+
+void SessionsAreConfirmed::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+  if (!facts().KeepsPromises() || reply.session.empty()) return;
+  Compared();
+  for (const Origin& member : facts().node(node).state().epoch.in_sync) {
+    if (!reply.session.IsCoveredBy(ever_committed_[NodeOfId(member.node_id)]))
+      Violated(absl::StrCat(NodeId(node), " gives the session {", ToString(reply.session), "}, which ",
+                            member.node_id, " does not cover"));
+  }
+}
+
+void RetriesRunOnce::OnProposed(NodeIndex node, const kv::Proposal& proposal, const kv::VersionVector&) {
   if (!facts().plan().IsPair() || proposal.request_id.empty()) return;
   const Named named = {kv::RequestTable::TagOf(proposal).fingerprint,
                        absl::c_any_of(proposal.operations, CountsOrDecides)};
   Named& first = named_.try_emplace(proposal.request_id, named).first->second;
   first.is_reused |= first.fingerprint != named.fingerprint;
+  attempts_[{node, proposal.id}] = &first;
 }
 
-// An attempt can fail its condition before a retry takes effect, and its reply can still leave later.
+// The other checks do not judge a replay, so it needs an attempt that they have judged.
+void RetriesRunOnce::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
+  for (const kv::Reply& reply : output.replies) {
+    const auto attempt = attempts_.extract({node, reply.id});
+    if (attempt.empty() || !IsDeclined(reply.result)) continue;
+    if (!std::exchange(attempt.mapped()->was_declined, true) && IsReplay(reply.result))
+      Violated(absl::StrCat(NodeId(node), " replays an outcome that no attempt has had"));
+  }
+}
+
+// An unmarked attempt can fail its condition before a retry takes effect, and its reply can still leave
+// later.
 void RetriesRunOnce::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Declined& declined : facts().declined()) {
     const auto it = named_.find(declined.proposal.request_id);
-    if (it != named_.end() && (it->second.write == nullptr || it->second.write->gone))
+    if (it == named_.end() || facts().KeepsAnyOutcome(declined.proposal)) continue;
+    if (it->second.write == nullptr || it->second.write->gone)
       it->second.earlier_attempts.insert({node, declined.proposal.id});
   }
   for (const Timestamp& version : facts().IssuedBy(node)) {
@@ -219,10 +259,17 @@ void RetriesRunOnce::OnReply(NodeIndex node, const Request& request, const Reply
   if (it == named_.end() || !RunsOnce(it->second)) return;
   if (it->second.earlier_attempts.erase({node, request.proposal.id}) > 0) return;
   std::string& first = it->second.result;
-  if (!reply.status.ok() && ErrorReason(reply.status) != reasons::kConditionFailed) return;
+  const bool has_effect = reply.written.version.counter != 0;
+  const bool stays = has_effect || (IsDeclined(reply.result()) &&
+                                    (facts().KeepsAnyOutcome(request.proposal) || IsReplay(reply.result())));
+  if (!stays && !reply.status.ok() && ErrorReason(reply.status) != reasons::kConditionFailed) return;
   Compared();
-  const std::string result = ResultText(request.proposal, reply.written);
-  if (first.empty() && reply.written.version.counter != 0) first = result;
+  const std::string result =
+      reply.status.ok() ? ResultText(request.proposal, reply.written) : ErrorReason(reply.status);
+  if (first.empty() && stays) {
+    first = result;
+    it->second.has_effect = has_effect;
+  }
   if (!first.empty() && result != first)
     Violated(absl::StrCat(it->first, " gets ", result, " instead of ", first));
 }
@@ -239,7 +286,7 @@ void RetriesRunOnce::OnEnd() {
   for (const auto& [id, named] : named_) {
     if (!RunsOnce(named)) continue;
     Compared();
-    if (effects[id] > 1 || (effects[id] == 0 && !named.result.empty()))
+    if (effects[id] > 1 || (!named.result.empty() && named.has_effect != (effects[id] == 1)))
       Violated(absl::StrCat("request ", id, " has taken effect ", effects[id], " times"));
   }
 }

@@ -66,12 +66,32 @@ class SkippedDeletionsMissNothing : public Check {
   void OnSkippedDeletion(NodeIndex node, const std::string& key) override;
 };
 
-// A write that is retried at either node takes effect once, and each retry gets the first result. Without a
-// witness, that holds for increments and conditions also in a cut, until a disk loses writes.
+// With a witness, no merge gives a value another version. The holder of a lock could not release it then.
+class OnlyClientsChangeVersions : public Check {
+ public:
+  OnlyClientsChangeVersions(const Facts* facts, Findings* findings) : Check("versions", facts, findings) {}
+  void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
+};
+
+// The whole in-sync set has the writes that a session covers, so the next primary can serve its client.
+class SessionsAreConfirmed : public Check {
+ public:
+  SessionsAreConfirmed(const Facts* facts, Findings* findings) : Check("sessions", facts, findings) {}
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
+  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+
+ private:
+  std::map<NodeIndex, kv::VersionVector> ever_committed_;  // A primary learns of a lost disk only later.
+};
+
+// A write that is retried at either node takes effect once, and each retry gets the first result. That
+// includes a result without an effect, if a marked retry or a pipelined write has got it. Without a witness,
+// that holds for increments and conditions also in a cut, until a disk loses writes.
 class RetriesRunOnce : public Check {
  public:
   RetriesRunOnce(const Facts* facts, Findings* findings) : Check("once", facts, findings) {}
   void OnProposed(NodeIndex node, const kv::Proposal& proposal, const kv::VersionVector&) override;
+  void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnEnd() override;
@@ -80,15 +100,18 @@ class RetriesRunOnce : public Check {
   struct Named {
     uint64_t fingerprint = 0;
     bool counts_or_decides = false;
-    bool is_reused = false;   // For another write.
-    std::string result = {};  // The first one with an effect that has left a node.
+    bool is_reused = false;     // For another write.
+    std::string result = {};    // The first one that has left a node, and has to stay.
+    bool has_effect = false;    // That result.
+    bool was_declined = false;  // By some node, which may not have answered.
     const Write* write = nullptr;
     std::set<std::pair<NodeIndex, kv::ProposalId>> earlier_attempts = {};  // Than that write.
   };
 
   bool RunsOnce(const Named& named) const;
 
-  std::map<std::string, Named> named_;  // By request id.
+  std::map<std::string, Named> named_;                               // By request id.
+  std::map<std::pair<NodeIndex, kv::ProposalId>, Named*> attempts_;  // Into named_.
 };
 
 // Only a primary that runs commands evicts, and only keys that clients can see. It evicts, or rejects a

@@ -20,7 +20,7 @@ bool Same(const std::vector<kv::Operation>& a, const std::vector<kv::Operation>&
                     });
 }
 
-// Removes the entries of a node from a map by node and request id.
+// Removes the entries of a node from a map or set by node and request id.
 template <typename Map>
 void DropNode(NodeIndex node, Map* map) {
   map->erase(map->lower_bound({node, ""}), map->lower_bound({node + 1, ""}));
@@ -30,6 +30,12 @@ void DropNode(NodeIndex node, Map* map) {
 
 void RequestsTakeEffectOnce::Forget(NodeIndex node) {
   DropNode(node, &first_);
+  DropNode(node, &declined_);
+}
+
+void RequestsTakeEffectOnce::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (!facts().plan().IsPair() && facts().KeepsAnyOutcome(request.proposal) && IsDeclined(reply.result()))
+    declined_.insert({node, request.proposal.request_id});
 }
 
 void RequestsTakeEffectOnce::OnStopped(NodeIndex node, Loss, size_t lost) {
@@ -43,6 +49,9 @@ void RequestsTakeEffectOnce::OnReleased(NodeIndex node) {
     Compared();
     const kv::WriteResult& result = answered.result;
     if (facts().IsUndone(result.version)) continue;
+    if (!result.replayed && declined_.contains({node, id}))
+      Violated(
+          absl::StrCat("request ", id, " takes effect at node ", NodeId(node), ", which has declined it"));
     if (const auto it = first_.find({node, id}); it != first_.end() && facts().IsUndone(it->second))
       first_.erase(it);
     const auto [it, is_first] = first_.insert({{node, id}, result.version});

@@ -12,10 +12,12 @@
 
 namespace lamppost::sim {
 
-// I10: a request id takes effect at most once at a node, and all its replays are equal.
+// I10: a request id takes effect at most once at a node, and all its replays are equal. A pipelined write
+// that the node has declined takes no effect there later.
 class RequestsTakeEffectOnce : public Check {
  public:
   RequestsTakeEffectOnce(const Facts* facts, Findings* findings) : Check("I10", facts, findings) {}
+  void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnReleased(NodeIndex node) override;
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override;
   void OnDiskExchanged(NodeIndex node) override { Forget(node); }
@@ -24,6 +26,7 @@ class RequestsTakeEffectOnce : public Check {
   void Forget(NodeIndex node);
 
   std::map<std::pair<NodeIndex, std::string>, Timestamp> first_;  // The first result of each id.
+  std::set<std::pair<NodeIndex, std::string>> declined_;          // Only in a cluster; a pair has "once".
 };
 
 // I11: a node rejects a request id that it has already used for another write.

@@ -75,6 +75,7 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
   replica->SetFence(ReplicaFenceOf(failover->state_));
   replica->SetAuthority(failover->authority());
+  replica->SetExpiryDuty(failover->expiry_duty());
   failover->UpdateReport();
   return failover;
 }
@@ -171,6 +172,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   const bool is_needed = is_admitted_ && peer != nullptr && !peer->state().is_stopping;
   has_stopped_ = state_.is_stopping && !is_needed;
   UpdateRoute();
+  replica_->SetExpiryDuty(expiry_duty());
   UpdateReport();
 }
 
@@ -543,6 +545,12 @@ void Failover::AskWitness(Aim aim) {
 Authority Failover::authority() const {
   if (!has_claim_) return Authority::kNone;
   return witness_ ? Authority::kSole : Authority::kShared;
+}
+
+// A removal may run whenever the write of a client may. A node without a peer has no other writer to fear.
+ExpiryDuty Failover::expiry_duty() const {
+  const bool serves = primary() != nullptr && route_.kind == Route::Kind::kExecute;
+  return serves || replica_->member_count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
 }
 
 // Nothing stops two timers from granting a claim. So the first row that applies decides:

@@ -87,8 +87,8 @@ class Failover {
   uint64_t NextTimeoutMs() const;
 
   const FailoverOptions& options() const { return options_; }
-  // A number above the counters of all writes of this node that clients can see. Never falls within a
-  // route version.
+  // A number above the counters of all writes of this node. That includes a merge, because the session of a
+  // read covers it. Never falls within a route version.
   uint64_t position() const { return primary() == nullptr ? 0 : primary()->in_sync_set.position(); }
   Clearance clearance() const;
   // Whether this node has every write that the pair has taken so far: it is the only member, or a primary
@@ -173,6 +173,7 @@ class Failover {
   Aim ChooseAim() const;
   void AskWitness(Aim aim);
   Authority authority() const;
+  ExpiryDuty expiry_duty() const;
   bool DoesTimerGrantClaim() const;
   bool HasServedAloneLast() const;
   bool AwaitsFirstSync() const { return options_.awaits_first_sync && state_.is_store_new; }

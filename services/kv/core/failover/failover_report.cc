@@ -53,7 +53,8 @@ void FailoverReport::LogUndo(const absl::StatusOr<size_t>& keys) {
     status_.undone_keys += *keys;
     warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys,
                                      *keys == 1 ? " key" : " keys",
-                                     ", because the new primary lacks them; see 'lamppost conflicts'"));
+                                     ", because the new primary lacks them; 'lamppost conflicts' lists the "
+                                     "values that clients have sent"));
   }
 }
 

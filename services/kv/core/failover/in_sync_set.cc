@@ -47,7 +47,7 @@ InSyncSet::InSyncSet(const FailoverOptions* options, const Replica* replica, con
 
 // A counter of 0 also needs a position that is not confirmed from the start.
 uint64_t InSyncSet::position() const {
-  return std::max(first_counter_, replica_.last_undoable_counter()) + 1;
+  return std::max(first_counter_, replica_.last_written_counter()) + 1;
 }
 
 uint64_t InSyncSet::confirmed_counter() const {

@@ -150,8 +150,8 @@ void RawNode::Run(Write write) {
     return;
   }
   if (write.proposal.is_undoable) ++undoable_writes_;
-  if (write.proposal.may_have_run_elsewhere)
-    write.proposal.may_have_run_elsewhere = failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
+  write.proposal.may_have_run_elsewhere =
+      write.proposal.is_retry && failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
   write.proposal.has_all_writes = write.proposal.transact && failover_ && failover_->HasAllWrites(NowMs());
   replica_->Propose(std::move(write.proposal));
   AnnounceKeyChanges();
@@ -279,7 +279,7 @@ const char* RawNode::WhyAbortCommand() const {
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
   const std::optional<absl::Status> refusal = replica_->WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
-  replica_->SetFreeDiskBytes(space.free_bytes);
+  replica_->SetFreeDiskBytes(space.free_bytes, space.spare_bytes);
   replica_->SetDiskShort(space.spare_bytes / 4 < space.reserve_bytes);
   const bool was_full = std::exchange(is_disk_full_, space.spare_bytes < space.reserve_bytes);
   if (was_full && !is_disk_full_) replica_->RefuseWrites(std::nullopt);

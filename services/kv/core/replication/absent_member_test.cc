@@ -202,12 +202,16 @@ TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeARedisWrite) {
   Cut();
   cluster_.SetWallOffset(kB, -5000);
   SetAuthority(kA, Authority::kSole);
-  cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  cluster_.Run(kA, [](Replica* replica) {
+    replica->SetExpiryDuty(ExpiryDuty::kAll);
+    replica->LogUndoableWrites(true);
+  });
   Settle();
   ASSERT_EQ(TombstonesAt(kA), 1u);
   Expire(kB, "cart", kHourMs);
   cluster_.Run(kA, [](Replica* replica) {
     replica->SetAuthority(Authority::kNone);
+    replica->SetExpiryDuty(ExpiryDuty::kNone);
     EXPECT_EQ(replica->Undo(/*kept_counter=*/0).value(), 1u);
   });
   EXPECT_EQ(Rejoin(), (Values{{"cart.tea", "1"}}));

@@ -235,7 +235,7 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   Write(UndoablePut());
   Flush();
   Sendable();
-  const auto confirm = [&] { replica_->Confirm(replica_->last_undoable_counter()); };
+  const auto confirm = [&] { replica_->Confirm(replica_->last_written_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
   Sendable();
   now_ms_ += 50;
@@ -265,7 +265,7 @@ TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
   Flush();
   Sendable();
   RunGroup([&] {
-    replica_->Confirm(replica_->last_undoable_counter());
+    replica_->Confirm(replica_->last_written_counter());
     replica_->Propose(Put());
   });
   EXPECT_EQ(Sendable(), "push");

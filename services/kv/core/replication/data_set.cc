@@ -58,18 +58,23 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
 
 void DataSet::AdvanceIdleVersionVector() {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
-  const Origin self = node_->me();
-  if (state_.version_vector.At(self) >= state_.max_write || group_->now_ms < idle_advance_due_ms_) return;
+  if (state_.version_vector.At(node_->me()) >= state_.max_write || group_->now_ms < idle_advance_due_ms_)
+    return;
   idle_advance_due_ms_ = group_->now_ms + options_.heartbeat_ms;
-  const uint64_t counter = node_->Tick();
-  state_.version_vector.Raise(self, counter);
+  AddEmptyEvent();
+}
+
+Timestamp DataSet::AddEmptyEvent() {
+  const Timestamp event = {node_->Tick(), node_->me()};
+  state_.version_vector.Raise(event.origin, event.counter);
   group_->changes_state = true;
-  if (!node_->tracer()->IsOn()) return;
+  if (!node_->tracer()->IsOn()) return event;
   TracePoint point;
   point.kind = TraceKind::kProgress;
-  point.counter = counter;
+  point.counter = event.counter;
   point.previous_counter = node_->previous_counter();
   node_->tracer()->Add(std::move(point));
+  return event;
 }
 
 void DataSet::RaiseVersionVector(const VersionVector& to) {

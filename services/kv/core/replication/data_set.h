@@ -58,6 +58,8 @@ class DataSet {
   // Raises the node's own entry above the latest known write, so that a node without writes does not delay
   // stability. This happens at most once after each write, so an idle cluster does not write to its disks.
   void AdvanceIdleVersionVector();
+  // Raises that entry by an event without versions, and returns its timestamp.
+  Timestamp AddEmptyEvent();
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
   void SetFilling(bool filling);

@@ -127,7 +127,12 @@ class LocalNode {
   bool CanStore() const { return !write_refusal_ || exempt_ != Exempt::kNothing; }
   bool CanStoreAll() const { return !write_refusal_; }
   bool CanStoreValuesOfPeers() const { return !write_refusal_ || exempt_ == Exempt::kDeletionsAndPeers; }
-  void set_free_disk_bytes(uint64_t bytes) { free_disk_bytes_ = bytes; }
+  void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) {
+    free_disk_bytes_ = bytes;
+    spare_disk_bytes_ = spare_bytes;
+  }
+  uint64_t free_disk_bytes() const { return free_disk_bytes_; }
+  uint64_t spare_disk_bytes() const { return spare_disk_bytes_; }
   // RESOURCE_EXHAUSTED (DISK_FULL) if a large event with this sum of VersionMemoryBytes may fill the disk.
   absl::Status CheckDiskRoom(uint64_t memory_bytes) const;
   // Returns the error with which writes are rejected at present, if any. `members`: including this node.
@@ -170,6 +175,7 @@ class LocalNode {
   std::optional<absl::Status> write_refusal_;
   Exempt exempt_ = Exempt::kNothing;
   uint64_t free_disk_bytes_ = UINT64_MAX;
+  uint64_t spare_disk_bytes_ = UINT64_MAX;
 };
 
 }  // namespace lamppost::kv

@@ -36,17 +36,6 @@ absl::Status OutcomeUnknown(absl::string_view why) {
       absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
-// Whether the write has the same effect if both sides of a cut run it.
-bool MayRunTwice(const Proposal& proposal) {
-  const auto counts_or_decides = [](const Operation& operation) {
-    const auto* const change = operation.As<action::ChangeFields>();
-    const auto counts = [](const FieldChange& field) { return field.delta.has_value(); };
-    return operation.Is<action::Increment>() || (change && absl::c_any_of(change->map.fields, counts)) ||
-           operation.condition.kind != WriteCondition::Kind::kNone;
-  };
-  return !proposal.transact && absl::c_none_of(proposal.operations, counts_or_decides);
-}
-
 // Whether a replica can have written this state. Each batch reserves the counters of its group, so no counter
 // in the state can exceed the limit.
 bool IsPossible(const State& state) {
@@ -337,6 +326,7 @@ void Replica::Propose(Proposal proposal) {
     waiting_.push_back(std::move(proposal));
     return;
   }
+  if (proposal.pipeline) proposal.pipeline->has_failed = true;
   group_.output.replies.push_back(
       {proposal.id,
        MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStarting,
@@ -350,8 +340,12 @@ void Replica::Write(Proposal&& proposal) {
   request.replicas = proposal.replicas;
   request.replicas_until_ms = proposal.replicas_until_ms;
   request.is_undoable = proposal.is_undoable;
-  const absl::Status status = held_replies_.Check(request, member_count());
+  request.pipeline = proposal.pipeline;
+  const absl::Status status = request.pipeline && request.pipeline->has_failed
+                                  ? absl::AbortedError("an earlier write of the stream has failed")
+                                  : held_replies_.Check(request, member_count());
   absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(std::move(proposal)) : status;
+  if (request.pipeline && !result.ok()) request.pipeline->has_failed = true;
   const bool has_written = result.ok() && result->version.counter != 0;
   const bool waits = has_written && request.replicas > 1;
   if (waits) return held_replies_.Add(request, *std::move(result));
@@ -359,19 +353,48 @@ void Replica::Write(Proposal&& proposal) {
   group_.output.replies.push_back({request.id, std::move(result), request.is_undoable});
 }
 
+// A write without an effect is usually a read, and stores no request id. In two cases, it has to:
+//
+// - Suppose that an attempt to take a lock is stuck on its way, and that its retry finds the lock taken. The
+//   attempt must not succeed later, because its client has been told that it does not have the lock. Only a
+//   pair can promise that, because the attempt may arrive at any node.
+// - Suppose that a stream removes an absent member of a set, and then adds it. If the client sends both
+//   writes again, the second one is replayed. So the first one must not run either.
 absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
-  if (auto replayed = data_.requests()->Replay(tag)) {
-    // After a cut, a primary may be in the middle of a catch-up, whose end brings the complete result.
-    if (replayed->ok() && node_.fence() != 0 && !version_vector().Covers((*replayed)->version))
-      return OutcomeUnknown("this node has only a part of the first attempt");
-    if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
-    const absl::Status status = writer_.ReadForResult(proposal.operations.front(), &**replayed);
-    return status.ok() ? *std::move(replayed) : status;
-  }
+  if (auto replayed = Replay(tag, proposal)) return *std::move(replayed);
+  const bool stores_any_outcome =
+      !tag.id.empty() && (proposal.pipeline || (proposal.is_retry && options_.shape == Shape::kPair));
+  if (!stores_any_outcome) return Execute(std::move(proposal), std::move(tag));
+
+  const std::string key = proposal.operations.empty() ? "" : proposal.operations.front().key;
+  const bool is_undoable = proposal.is_undoable;
+  absl::StatusOr<WriteResult> result = Execute(std::move(proposal), tag);
+  std::optional<RequestRecord> request = RequestTable::RecordWithoutEffect(std::move(tag), result);
+  if (!request) return result;
+  if (std::optional<absl::Status> refusal = DeletionRefusal()) return *std::move(refusal);
+  sender_.AddOutcome(writer_.WriteOutcome(*std::move(request), key, is_undoable));
+  return result;
+}
+
+// The table keeps no value, so an Expire reads its key again. The caller of this attempt may see that value.
+std::optional<absl::StatusOr<WriteResult>> Replica::Replay(const RequestTag& tag, const Proposal& proposal) {
+  std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
+  if (!replayed || !replayed->ok()) return replayed;
+  WriteResult& result = **replayed;
+  // After a cut, a primary may be in the middle of a catch-up, whose end brings the complete result.
+  if (node_.fence() != 0 && !version_vector().Covers(result.version))
+    return OutcomeUnknown("this node has only a part of the first attempt");
+  if (proposal.operations.empty() || !result.found) return replayed;
+  if (absl::Status status = writer_.ReadForResult(proposal.operations.front(), &result); !status.ok())
+    return status;
+  return replayed;
+}
+
+absl::StatusOr<WriteResult> Replica::Execute(Proposal&& proposal, RequestTag tag) {
   if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
-    if (proposal.may_have_run_elsewhere && !MayRunTwice(proposal))
+    if (proposal.may_have_run_elsewhere && !proposal.MayRunTwice())
       return OutcomeUnknown("the other node may have run an earlier attempt, and this pair has no witness");
   }
   if (proposal.transact) {
@@ -677,14 +700,12 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
   if (IsUndoing()) return 0;
   writer_.EndEvent();
+  // Suppose that this node has served alone before. Those writes are final, even if the peer lacks them.
+  const uint64_t first_counter = std::max(kept_counter + 1, data_.FirstUnconfirmed());
   const absl::StatusOr<size_t> keys = data_.undo_log()->BeginUndo(
       *store_, kept_counter, [this](size_t bytes) { data_.table()->NoteProgress(StepsForARecord(bytes)); });
   if (!keys.ok()) return keys;
-  // Suppose that this node has served alone before. Those writes are final, even if the peer lacks them.
-  if (IsUndoing()) {
-    data_.requests()->ForgetOwnFrom(std::max(kept_counter + 1, data_.undo_log()->FirstCounter()),
-                                    &group_.output.batch);
-  }
+  data_.requests()->ForgetOwnFrom(first_counter, &group_.output.batch);
   ++undos_;
   sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
   ledger_.BeginUndo();
@@ -900,22 +921,35 @@ Horizon Replica::AdvanceHorizon() {
   return horizon_.Advance({members_.StableAmongAwaited(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
-// Removes the expired values and empty collections of this node, and those of nodes that cannot: removed
-// ones, and full ones, which lack the writes that might extend a value. A node that does not wait for all
-// members removes those of all nodes, because the others may still be waiting. The removals of a group are
-// one event.
+// In a cluster, a node also acts for the nodes that cannot: removed ones, and full ones, which lack the
+// writes that might extend a value. A node that does not wait for all members acts for all of them, because
+// the others may still be waiting.
+bool Replica::ExpiresFor(const std::string& node_id) const {
+  if (expiry_duty_ != ExpiryDuty::kOwn) return expiry_duty_ == ExpiryDuty::kAll;
+  const auto is_full = [&](const Peer& peer) {
+    return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
+  };
+  return node_id == options_.node_id || ExpiresEarly() || absl::c_any_of(peers(), is_full) ||
+         (members_.IsRemoved(node_id) && members_.IsFirstResponding());
+}
+
+uint64_t Replica::FirstExpiryUnixMs() const {
+  uint64_t first_unix_ms = UINT64_MAX;
+  for (const auto& [origin, counter] : version_vector()) {
+    if (ExpiresFor(origin.node_id))
+      first_unix_ms = std::min(first_unix_ms, collector_.FirstExpiryUnixMs(origin.node_id));
+  }
+  return first_unix_ms;
+}
+
+// Removes expired values and empty collections. The removals of a group are one event.
 //
-// Suppose that A has the sole authority, and removes a hash just before B is in sync again. A fails, and B,
-// whose wall clock is behind, extends the hash. The removal must not merge late, so it is undoable.
+// Suppose that a primary removes an expired lock, and fails before its replica has the removal. A client then
+// takes the lock at the new primary. A late merge of the removal would give the lock another version, so the
+// removal is undoable.
 void Replica::ExpireDue() {
   if (!node_.IsDecided() || !node_.CanStore()) return;
-  const auto expires_for = [this](const std::string& node_id) {
-    const auto is_full = [&](const Peer& peer) {
-      return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
-    };
-    return node_id == options_.node_id || ExpiresEarly() || absl::c_any_of(peers(), is_full) ||
-           (members_.IsRemoved(node_id) && members_.IsFirstResponding());
-  };
+  const auto expires_for = [this](const std::string& node_id) { return ExpiresFor(node_id); };
   const auto get_horizon = [this] { return AdvanceHorizon(); };
   std::vector<std::string> emptied = collector_.SweepCollections(get_horizon, expires_for);
   // Suppose that a member which is given up has sent a header, but not yet its elements. The horizon does not
@@ -925,17 +959,20 @@ void Replica::ExpireDue() {
   });
   if (DeletionRefusal()) return;
   using Expired = GarbageCollector::Expired;
-  const bool is_sole = authority_ == Authority::kSole;
-  const std::vector<std::string> expired = collector_.FindExpired(
-      get_horizon, expires_for, is_sole ? Expired::kByOwnClock : Expired::kWithinHorizon);
+  const bool is_undoable = expiry_duty_ == ExpiryDuty::kAll;
+  const std::vector<std::string> expired =
+      collector_.FindExpired(get_horizon, expires_for,
+                             authority_ == Authority::kSole ? Expired::kByOwnClock : Expired::kWithinHorizon,
+                             is_undoable && writer_.logs_undoable());
   std::vector<std::string> keys;
   absl::c_set_union(expired, emptied, std::back_inserter(keys));
   if (keys.empty()) return;
   Proposal proposal;
-  proposal.is_undoable = is_sole;
+  proposal.is_undoable = is_undoable;
   for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
   writer_.EndEvent();
-  if (!WriteNow(std::move(proposal)).ok()) collector_.FindExpiredAgain();
+  const absl::StatusOr<WriteResult> removal = WriteNow(std::move(proposal));
+  removal.ok() ? collector_.NoteRemoval(removal->version.counter) : collector_.FindExpiredAgain();
   writer_.EndEvent();
 }
 

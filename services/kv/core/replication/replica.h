@@ -55,6 +55,13 @@
 
 namespace lamppost::kv {
 
+// Whose expired values and empty collections a node removes.
+enum class ExpiryDuty {
+  kOwn,   // In a cluster: those that it has written, and those whose writers cannot remove them.
+  kAll,   // As the serving primary of a pair. The removals are undoable.
+  kNone,  // In any other role at a pair, because a removal could race with a write at the primary.
+};
+
 class Replica {
  public:
   // Reads the node's state from the store. The first batch initialises an empty store. FAILED_PRECONDITION:
@@ -83,7 +90,8 @@ class Replica {
   // Applies a client's write. The reply is in the next output. If the write
   // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
   // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
-  // Proposal::may_have_run_elsewhere. REQUIRES: it has passed CheckProposal.
+  // Proposal::may_have_run_elsewhere. A marked retry at a pair and a pipelined write store their request id
+  // even without an effect, or else get the refusal that prevents it. REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
   // Reads keys of this group's proposals together, which is faster.
   void Prefetch(absl::Span<const absl::string_view> keys) { data_.table()->Prefetch(keys); }
@@ -127,8 +135,9 @@ class Replica {
     node_.RefuseWrites(std::move(why), exempt);
   }
 
-  // Sets the room on the disk. The replica rejects large writes and messages that may need more.
-  void SetFreeDiskBytes(uint64_t bytes) { node_.set_free_disk_bytes(bytes); }
+  // Sets the room on the disk. The replica rejects large writes and messages that may need more. spare_bytes:
+  // the part that the store does not need for itself. It limits the pace of undoable removals.
+  void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) { node_.SetFreeDiskBytes(bytes, spare_bytes); }
   // While the disk is short, the node gives up absent members, if it has the authority.
   void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
 
@@ -142,13 +151,15 @@ class Replica {
   void SetFence(uint64_t fence);
   // A replica opens with Authority::kShared. A change takes effect with the next group.
   void SetAuthority(Authority authority) { authority_ = authority; }
+  // A replica opens with ExpiryDuty::kOwn. A change takes effect with the next group.
+  void SetExpiryDuty(ExpiryDuty duty) { expiry_duty_ = duty; }
   // Whether the node removes expired values without waiting for all members.
   bool ExpiresEarly() const { return authority_ == Authority::kSole || members_.HasGivenUpAny(); }
   // While it is on, the replica keeps the earlier versions of undoable writes, and sends these writes at
   // once.
   void LogUndoableWrites(bool is_on) { writer_.LogUndoableWrites(is_on); }
-  // The counter of this process's latest undoable write, whether it was logged or not; 0: none.
-  uint64_t last_undoable_counter() const { return writer_.last_undoable_counter(); }
+  // The counter of this process's latest write of any kind; 0: none.
+  uint64_t last_written_counter() const { return writer_.last_written_counter(); }
   // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
   bool HasUnconfirmed() const { return data_.HasUnconfirmed(); }
   // The counter of the first such write, or UINT64_MAX.
@@ -272,8 +283,8 @@ class Replica {
   bool Converged() const;
   // For the sessions in answers, and those of watches.
   const SessionFloors& floors() const { return floors_; }
-  // No value that this node wrote expires earlier.
-  uint64_t first_expiry_unix_ms() const { return collector_.first_expiry_unix_ms(); }
+  // No value that this node has to remove expires earlier.
+  uint64_t FirstExpiryUnixMs() const;
 
  private:
   Replica(ReplicaOptions options, const Store* store);
@@ -290,11 +301,14 @@ class Replica {
   std::optional<absl::Status> DeletionRefusal() const { return node_.DeletionRefusal(member_count()); }
   void Write(Proposal&& proposal);
   absl::StatusOr<WriteResult> WriteNow(Proposal&& proposal);
+  std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag, const Proposal& proposal);
+  absl::StatusOr<WriteResult> Execute(Proposal&& proposal, RequestTag tag);
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
   absl::StatusOr<WriteResult> WriteUnchecked(Proposal&& proposal, RequestTag tag);
   uint64_t LeastCounter() const;
   Horizon AdvanceHorizon();
+  bool ExpiresFor(const std::string& node_id) const;
   void ExpireDue();
   VersionVector Finished(const VersionVector& version_vector) const;
   void RaiseFloors();
@@ -353,6 +367,7 @@ class Replica {
   std::vector<std::pair<std::string, std::string>> corrections_;
   std::optional<Origin> whole_origin_;  // See RequireWholeEvents.
   Authority authority_ = Authority::kShared;
+  ExpiryDuty expiry_duty_ = ExpiryDuty::kOwn;
   bool is_disk_short_ = false;
   uint64_t pruning_due_ms_ = 0;
   uint64_t merges_ = 0;

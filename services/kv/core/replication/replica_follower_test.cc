@@ -72,7 +72,7 @@ TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
 
 TEST_F(FollowerTest, NoNodeCommitsALargeEventThatMayFillItsDisk) {
   const auto set_room = [&](testing::NodeIndex node, uint64_t bytes) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetFreeDiskBytes(bytes); });
+    cluster_.Run(node, [&](Replica* replica) { replica->SetFreeDiskBytes(bytes, bytes); });
   };
   for (const auto node : {kA, kB}) set_room(node, 10 << 20);
   Write(1, 16 << 20);

@@ -2,7 +2,9 @@
 #include <gtest/gtest.h>
 
 #include <map>
+#include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
@@ -20,7 +22,7 @@ class UndoTest : public testing::ReplicaTest {
   using Values = std::map<std::string, std::string>;
   static constexpr testing::NodeIndex kA = 0, kB = 1;
 
-  explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicaTest(tuning) {
+  explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicaTest(tuning, Shape::kPair) {
     SetFence(kA, 1);
     SetFence(kB, 1);
     cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
@@ -203,6 +205,182 @@ TEST_F(RetryTest, AnUndoneResolutionOpensItsConflictAgain) {
     EXPECT_FALSE(replica->key_changes()->From(0).empty()) << "its answer has to wait for this commit";
   });
   EXPECT_EQ(recorder_.last_reply.value().resolved, 1u);
+}
+
+// Writes without an effect.
+class OutcomeTest : public RetryTest {
+ protected:
+  static Proposal Take(std::string id, bool is_retry) {
+    Proposal proposal = Request(std::move(id), "lock", testing::PutText("mine"));
+    proposal.operations[0].condition.kind = WriteCondition::Kind::kAbsent;
+    proposal.is_retry = is_retry;
+    return proposal;
+  }
+  std::string ReasonAt(testing::NodeIndex node, const Proposal& proposal) {
+    return ErrorReason(Send(node, proposal).status());
+  }
+};
+
+TEST_F(OutcomeTest, BothNodesRepeatEachErrorOfTheDataWithoutItsValue) {
+  Put(kA, "lock", "taken");
+  Put(kA, "text", "3.14");
+  Put(kA, "max", absl::StrCat(INT64_MAX));
+  std::map<std::string, Proposal> retries = {
+      {"CONDITION_FAILED", Take("1", /*is_retry=*/true)},
+      {"WRONG_TYPE", Request("2", "text", action::ChangeFields{{Value::Kind::kSet, {{"a", Value()}}}})},
+      {"VALUE_NOT_INTEGER", Request("3", "text", action::Increment{1})},
+      {"COUNTER_OVERFLOW", Request("4", "max", action::Increment{1})}};
+  std::map<std::string, absl::Status> errors;
+  for (auto& [reason, retry] : retries) {
+    retry.operations.insert(retry.operations.begin(), {"other", testing::PutText("1")});
+    retry.is_retry = true;
+    errors[reason] = Send(kA, retry).status();
+    EXPECT_EQ(ErrorReason(errors[reason]), reason);
+  }
+  for (const char* const key : {"lock", "text", "max"}) Write(kA, key, action::Delete());
+  Settle();
+  cluster_.Crash(kA, testing::Notice::kAtOnce);
+  ASSERT_TRUE(cluster_.Start(kA).ok());
+  Settle();
+  for (const auto node : {kA, kB}) {
+    for (auto& [reason, attempt] : retries) {
+      attempt.is_retry = false;
+      const absl::Status error = Send(node, attempt).status();
+      EXPECT_EQ(error.code(), errors[reason].code());
+      EXPECT_EQ(ErrorReason(error), reason);
+      EXPECT_EQ(ErrorMetadata(error)["key"], ErrorMetadata(errors[reason])["key"]);
+      EXPECT_EQ(error.message().find("3.14"), std::string::npos) << error;
+    }
+    EXPECT_EQ(ValuesAt(node), Values());
+  }
+}
+
+TEST_F(OutcomeTest, AFirstAttemptThatFailsStaysARead) {
+  Put(kA, "lock", "taken");
+  ConfirmAll();
+  EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "CONDITION_FAILED");
+  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+  Write(kA, "lock", action::Delete());
+  EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "");
+}
+
+TEST_F(OutcomeTest, AnUndoForgetsAnOutcomeThatThePeerLacksAndACatchUpBringsAFinalOne) {
+  Put(kA, "lock", "taken");
+  Settle();
+  SetFence(kB, 2);
+  EXPECT_EQ(ReasonAt(kA, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
+  ConfirmAll();
+  EXPECT_EQ(ReasonAt(kA, Take("undone", /*is_retry=*/true)), "CONDITION_FAILED");
+  EXPECT_TRUE(cluster_.replica(kA).HasUnconfirmed());
+  Write(kB, "lock", action::Delete());
+  EXPECT_EQ(UndoAndRejoin(), 0u);
+  EXPECT_EQ(ReasonAt(kB, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
+  EXPECT_EQ(ReasonAt(kA, Take("undone", /*is_retry=*/true)), "");
+}
+
+TEST_F(OutcomeTest, AReplayReadsTheValueOnlyForACallerThatAsksForIt) {
+  const auto renew = [](std::string id, std::string key, bool returns_value) {
+    const action::Expire expire = {{Expiry::After(1000), /*if_no_expiry=*/true}, returns_value};
+    Proposal proposal = Request(std::move(id), std::move(key), expire);
+    proposal.is_retry = true;
+    return proposal;
+  };
+  Write(kA, "login", testing::PutText("old", Expiry::After(3'600'000)));
+  EXPECT_EQ(Send(kA, renew("1", "login", true)).value().value.value().bytes, "old");
+  EXPECT_FALSE(Send(kA, renew("2", "absent", true)).value().found);
+  for (const char* const key : {"login", "absent"}) Put(kA, key, "new");
+  const WriteResult replay = Send(kA, renew("1", "login", false)).value();
+  EXPECT_TRUE(replay.replayed && replay.found && replay.version.counter == 0);
+  EXPECT_FALSE(replay.value);
+  EXPECT_EQ(Send(kA, renew("1", "login", true)).value().value.value().bytes, "new");
+  EXPECT_FALSE(Send(kA, renew("2", "absent", true)).value().value);
+}
+
+// A transaction decides before the node looks at its disk.
+TEST_F(OutcomeTest, ARetryWhoseIdCannotBeStoredGetsThatRefusal) {
+  Proposal retry = Request("id", "key", action::Delete());
+  retry.transact = [](Transaction*) { return std::vector<Operation>(); };
+  retry.is_retry = true;
+  const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "");
+  cluster_.Run(kA, [&](Replica* replica) { replica->RefuseWrites(full); });
+  EXPECT_EQ(ReasonAt(kA, retry), "DISK_FULL");
+  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  EXPECT_FALSE(Send(kA, retry).value().replayed);
+  EXPECT_TRUE(Send(kA, retry).value().replayed);
+}
+
+// A full disk still takes the deletion. The Put would then run after it, when the client sends both again.
+TEST_F(OutcomeTest, NoWriteOfAStreamRunsAfterARefusedOne) {
+  std::vector<Proposal> stream = {Request("1", "key", testing::PutText("1")),
+                                  Request("2", "key", action::Delete())};
+  const auto send_all = [&] {
+    const auto pipeline = std::make_shared<Pipeline>();
+    for (Proposal& batch : stream) {
+      batch.pipeline = pipeline;
+      Send(kA, batch).IgnoreError();
+    }
+    return recorder_.last_reply.status().code();
+  };
+  const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "");
+  cluster_.Run(kA, [&](Replica* replica) { replica->RefuseWrites(full, Exempt::kDeletions); });
+  EXPECT_EQ(send_all(), absl::StatusCode::kAborted);
+  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  EXPECT_EQ(send_all(), absl::StatusCode::kOk);
+  EXPECT_EQ(ValuesAt(kA), Values());
+}
+
+class PairExpiryTest : public RetryTest {
+ protected:
+  void SetDuty(testing::NodeIndex node, ExpiryDuty duty) {
+    cluster_.Run(node, [&](Replica* replica) { replica->SetExpiryDuty(duty); });
+  }
+  // Nothing has expired before.
+  void PassExpiries() {
+    cluster_.Advance(kTtlMs);
+    Settle();
+  }
+
+  static constexpr uint64_t kTtlMs = 3'600'000;
+};
+
+TEST_F(PairExpiryTest, OnlyThePrimaryRemovesExpiredAndEmptiedKeysWhicheverNodeHasWrittenThem) {
+  for (const auto node : {kA, kB}) SetDuty(node, ExpiryDuty::kNone);
+  Write(kB, "lock", testing::PutText("1", Expiry::After(kTtlMs)));
+  Write(kB, "set", action::ChangeFields{{Value::Kind::kSet, {{"a", Value()}}}});
+  Write(kB, "set", action::ChangeFields{{Value::Kind::kSet, {{"a"}}}});
+  PassExpiries();
+  EXPECT_EQ(ValuesAt(kB).size(), 2u);
+  SetDuty(kA, ExpiryDuty::kAll);
+  Settle();
+  EXPECT_EQ(ValuesAt(kB), Values());
+  EXPECT_TRUE(cluster_.replica(kA).HasUnconfirmed());
+}
+
+TEST_F(PairExpiryTest, TheUndoLogHoldsOnlyAFewRemovedValues) {
+  SetDuty(kA, ExpiryDuty::kAll);
+  SetDuty(kB, ExpiryDuty::kNone);
+  for (int i = 0; i < 10; ++i)
+    Write(kB, absl::StrCat(i), testing::PutText(std::string(1 << 20, 'x'), Expiry::After(kTtlMs)));
+  PassExpiries();
+  for (const size_t left : {6, 2, 0}) {
+    EXPECT_EQ(ValuesAt(kA).size(), left);
+    EXPECT_GT(cluster_.replica(kA).NextTimeoutMs(), 0u);
+    ConfirmAll();
+    Settle();
+  }
+}
+
+TEST_F(PairExpiryTest, TheUndoLogCopiesNoValueThatDoesNotFit) {
+  SetDuty(kA, ExpiryDuty::kAll);
+  SetDuty(kB, ExpiryDuty::kNone);
+  Write(kB, "large", testing::PutText(std::string(1 << 20, 'x'), Expiry::After(kTtlMs)));
+  Write(kB, "small", testing::PutText("x", Expiry::After(kTtlMs)));
+  cluster_.Run(kA, [](Replica* replica) { replica->SetFreeDiskBytes(1 << 20, /*spare_bytes=*/0); });
+  PassExpiries();
+  EXPECT_EQ(ValuesAt(kA).size(), 1u);
+  cluster_.Run(kA, [](Replica* replica) { replica->SetFreeDiskBytes(4 << 20, /*spare_bytes=*/0); });
+  Settle();
+  EXPECT_EQ(ValuesAt(kA).size(), 0u);
 }
 
 TEST_F(UndoTest, NodesWithDifferentFencesExchangeNoWrites) {
@@ -398,7 +576,7 @@ class OwedWritesTest : public UndoTest {
   OwedWritesTest() {
     Put(kA, "confirmed", "1");
     Settle();
-    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(replica->last_undoable_counter()); });
+    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(replica->last_written_counter()); });
     Settle();
     SetFence(kB, 2);
   }

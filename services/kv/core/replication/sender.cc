@@ -119,17 +119,27 @@ void Sender::Heartbeat(Peer* peer) {
     pause_ms = std::min(pause_ms, options_.undecided_retry_ms);
   if (group_->now_ms - link.window().last_sent_ms() < pause_ms) return;
   if (!link.IsLive()) return Send(peer, SyncMessage(), 0);
-  const bool has_unsent = !own_writes_.empty() || (!backlog_.empty() && link.own_sent() < backlog_.back().to);
+  const bool has_unsent = HasCollected() || (!backlog_.empty() && link.own_sent() < backlog_.back().to);
   SendPush(peer, {nullptr, 0, has_unsent ? link.own_sent() : data_->version_vector().At(node_->me())});
 }
 
-bool Sender::Add(std::vector<KeyedVersion> writes) {
+void Sender::CountCollected(uint64_t bytes) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
-  uint64_t bytes = 0;
-  for (const KeyedVersion& write : writes) bytes += ApproximateBytes(write);
   own_bytes_ += bytes;
   added_bytes_ += bytes;
   last_added_ = data_->version_vector().At(node_->me());
+}
+
+void Sender::AddOutcome(RequestRecord request) {
+  CountCollected(ApproximateRequestBytes(request));
+  AddRequest(std::move(request));
+  if (own_bytes_ >= kPushBytesMax) CompletePush();
+}
+
+bool Sender::Add(std::vector<KeyedVersion> writes) {
+  uint64_t bytes = 0;
+  for (const KeyedVersion& write : writes) bytes += ApproximateBytes(write);
+  CountCollected(bytes);
   if (own_writes_.empty() && writes.size() >= kReservedWritesMax) own_writes_.swap(writes);
   if (own_writes_.empty() || writes.size() >= kReservedWritesMax)
     own_writes_.reserve(own_writes_.size() +
@@ -152,7 +162,7 @@ void Sender::Revise(KeyedVersion write) {
 }
 
 void Sender::CompletePush() {
-  LAMPPOST_CHECK(!own_writes_.empty(), "a push in the backlog has writes");
+  LAMPPOST_CHECK(HasCollected(), "a push in the backlog has an event");
   backlog_.push_back({std::make_shared<const std::vector<KeyedVersion>>(std::move(own_writes_)), own_bytes_,
                       data_->version_vector().At(node_->me())});
   if (!own_requests_.empty())
@@ -212,7 +222,7 @@ bool Sender::HasRoom(const Peer& peer) const {
 }
 
 bool Sender::IsPushDue(bool is_awaited) const {
-  if (own_writes_.empty()) return false;
+  if (!HasCollected()) return false;
   if (own_bytes_ >= options_.live_gather_bytes) return true;
   if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
   if (last_push_writes_ >= kBusyPushWrites && !is_awaited) return false;
@@ -279,7 +289,7 @@ uint64_t Sender::NextTimeoutMs() const {
     return ((has_chunks && MaySendChunk(peer)) || AreEarlyTombstonesDue(peer)) && node_->IsDecided();
   });
   if (can_send) return 0;
-  if (own_writes_.empty()) return UINT64_MAX;
+  if (!HasCollected()) return UINT64_MAX;
   const uint64_t waited_ms = group_->now_ms - last_push_ms_;
   return options_.live_gather_ms - std::min(waited_ms, options_.live_gather_ms);
 }

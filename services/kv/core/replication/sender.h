@@ -61,6 +61,8 @@ class Sender {
   bool Add(std::vector<KeyedVersion> writes);
   // Lets the push of the next Add carry the result of that write.
   void AddRequest(RequestRecord request) { own_requests_.push_back(std::move(request)); }
+  // As Add, for an event that has only this record. Every push carries it, also in a cluster.
+  void AddOutcome(RequestRecord request);
   // Replaces a write of about the same size. REQUIRES: it has the same key and timestamp, and its push is not
   // complete.
   void Revise(KeyedVersion write);
@@ -90,6 +92,8 @@ class Sender {
   void Heartbeat(Peer* peer);
   void AwaitFence(Peer* peer);
   bool HasRoom(const Peer& peer) const;
+  bool HasCollected() const { return !own_writes_.empty() || !own_requests_.empty(); }
+  void CountCollected(uint64_t bytes);
   bool IsPushDue(bool is_awaited) const;
   void CompletePush();
   void TrimBacklog();
@@ -128,7 +132,7 @@ class Sender {
   Membership* const members_;
   Group* const group_;
   std::vector<KeyedVersion> own_writes_;     // Collected for the next push, in this group and earlier ones.
-  uint64_t own_bytes_ = 0;                   // The approximate size of own_writes_.
+  uint64_t own_bytes_ = 0;                   // The approximate size of own_writes_ and of the outcomes.
   std::vector<RequestRecord> own_requests_;  // For the same push.
   uint64_t added_bytes_ = 0;
   uint64_t last_added_ = 0;     // The counter of the latest write of this process and incarnation.

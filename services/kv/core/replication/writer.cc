@@ -343,10 +343,8 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   }
   if (!MayShareEvent(proposal)) EndEvent();
   data_->NoteWritten(result.version);
-  if (proposal.is_undoable) {
-    last_undoable_counter_ = counter;
-    data_->NoteRedisWrite(result.version, is_logged);
-  }
+  last_written_counter_ = counter;
+  if (proposal.is_undoable) data_->NoteRedisWrite(result.version, is_logged);
   const auto* removal = steps.front().operation->As<action::RemoveExpired>();
   if (removal == nullptr || removal->is_eviction) collector_->NoteWrites(steps.size());
   if (tag.id.empty()) return written;
@@ -354,6 +352,17 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   data_->requests()->Record(request, &group_->output.batch);
   if (result.added != 0 || result.removed != 0) written.request = std::move(request);
   return written;
+}
+
+RequestRecord Writer::WriteOutcome(RequestRecord request, absl::string_view key, bool is_undoable) {
+  EndEvent();
+  request.version = data_->AddEmptyEvent();
+  last_written_counter_ = request.version.counter;
+  data_->requests()->Record(request, &group_->output.batch);
+  if (!is_undoable) return request;
+  if (logs_undoable_) data_->undo_log()->AddOutcome(request.version.counter);
+  table_->key_changes()->Of(key).is_written = true;
+  return request;
 }
 
 // Adds a session to the causal context of a write, even if this node is behind the session: the client knows

@@ -58,6 +58,9 @@ class Writer {
   };
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, Increments::IsFinished may_fold);
+  // Stores the record of a write without an effect as an event of its own, and returns it with that version.
+  // key: one of the write's keys. At a pair, the answers that show this key then wait for the event.
+  RequestRecord WriteOutcome(RequestRecord request, absl::string_view key, bool is_undoable);
   // Until this call, an undoable write joins the event of the previous one if it can. Call it before anything
   // else changes the version vector, and before the event leaves the node.
   void EndEvent();
@@ -71,7 +74,7 @@ class Writer {
   // The writes of a primary; see Replica::Undo.
   bool logs_undoable() const { return logs_undoable_; }
   void LogUndoableWrites(bool is_on) { logs_undoable_ = is_on; }
-  uint64_t last_undoable_counter() const { return last_undoable_counter_; }
+  uint64_t last_written_counter() const { return last_written_counter_; }
   uint64_t replaced_bytes() const { return replaced_bytes_; }  // All that were ever read for the undo log.
 
  private:
@@ -114,7 +117,7 @@ class Writer {
   std::optional<ListNames> list_names_;  // Their timestamp is the latest that this writer has taken.
   bool logs_undoable_ = false;
   uint64_t replaced_bytes_ = 0;
-  uint64_t last_undoable_counter_ = 0;
+  uint64_t last_written_counter_ = 0;
   std::set<Origin> session_origins_;  // Known only from sessions, and used in causal contexts.
 };
 

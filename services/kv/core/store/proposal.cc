@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -14,6 +15,16 @@ bool Proposal::ReadsKeys() const {
                                  [](const Operation& operation) { return operation.ReadsKey(); });
 }
 
+bool Proposal::MayRunTwice() const {
+  const auto counts_or_decides = [](const Operation& operation) {
+    const auto* const change = operation.As<action::ChangeFields>();
+    const auto counts = [](const FieldChange& field) { return field.delta.has_value(); };
+    return operation.Is<action::Increment>() || (change && absl::c_any_of(change->map.fields, counts)) ||
+           operation.condition.kind != WriteCondition::Kind::kNone;
+  };
+  return !transact && absl::c_none_of(operations, counts_or_decides);
+}
+
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   const std::optional<ResolutionRequest>& request = proposal.resolution_request;
   absl::Status status;
@@ -21,7 +32,12 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   if (request && !request->is_prefix) status = CheckKey(request->key);
   if (request && request->value) status.Update(CheckValue(*request->value, limits.value_bytes_max));
   status.Update(CheckRequestId(proposal.request_id));
-  return status;
+  if (!status.ok() || !proposal.is_retry || !proposal.request_id.empty() || proposal.MayRunTwice())
+    return status;
+  // The code is one on which no client retries again.
+  return MakeError(absl::StatusCode::kUnknown, reasons::kRequestIdMissing,
+                   "cannot run this retry: an earlier attempt may have taken effect, and the write has no "
+                   "request id; set request_id in each increment, load and write with a condition");
 }
 
 KeySet KeysOf(const Proposal& proposal) {

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -27,6 +28,13 @@ class Transaction;
 // Assigned by the driver, to match a reply with its proposal.
 using ProposalId = uint64_t;
 
+// Writes that a client sends without waiting for their answers, as in a BulkWrite. It may send all of them
+// again, and they must keep their order then. So after one has failed, the later ones fail with ABORTED, and
+// store no request id. Only the replica uses the field.
+struct Pipeline {
+  bool has_failed = false;
+};
+
 // All operations of a proposal form a single event.
 struct Proposal {
   ProposalId id = 0;
@@ -45,17 +53,23 @@ struct Proposal {
   bool is_undoable = false;
   // Its client learns the version, and may use it in a condition. So the write shares no event.
   bool shows_version = false;
-  // The client has marked it as a retry. Unless the replica knows the request id, it then runs no increment,
-  // condition or transaction. RawNode clears the mark if the node would know the id, or is in a cluster.
-  bool may_have_run_elsewhere = false;
+  // The client has marked it as a retry, so an earlier attempt may have run, or may still arrive.
+  bool is_retry = false;
+  std::shared_ptr<Pipeline> pipeline = nullptr;  // Null: its client waits for the answer.
 
+  // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the replica
+  // knows the id, it then runs the write only if MayRunTwice.
+  bool may_have_run_elsewhere = false;
   bool has_all_writes = false;  // RawNode sets it for `transact`; see Failover::HasAllWrites.
   uint64_t counter = 0;         // Of the event, if its transaction has already needed it.
 
   bool ReadsKeys() const;
+  // False if it has an increment, a condition or a transaction, whose second run would give a wrong result.
+  bool MayRunTwice() const;
 };
 
-// Checks the operations or the resolution, and the request id. Errors as in limits.h.
+// Checks the operations or the resolution, and the request id. Errors as in limits.h. UNKNOWN
+// (REQUEST_ID_MISSING): it is a retry without an id, and must not run twice.
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
 // Returns the keys whose unconfirmed writes the answer waits for at a pair. That includes an error, and the
 // replay of a request id. A resolution has all keys. REQUIRES: `transact` uses only the keys of `operations`.

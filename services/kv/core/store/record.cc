@@ -277,7 +277,12 @@ std::string EncodeRequest(const RequestRecord& request) {
   PutTimestamp(request.version, &out);
   PutVarint(request.added, &out);
   PutVarint(request.removed, &out);
-  if (request.sum) PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
+  if (!request.HasEffect()) {
+    out.push_back(static_cast<char>(request.outcome));
+    PutBigEndian64(request.key_fingerprint, &out);
+  } else if (request.sum) {
+    PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
+  }
   return out;
 }
 
@@ -288,7 +293,13 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   request.version = GetTimestamp(&decoder);
   request.added = decoder.Varint();
   request.removed = decoder.Varint();
-  if (!decoder.rest().empty()) request.sum = static_cast<int64_t>(decoder.BigEndian64());
+  if (decoder.rest().size() == sizeof(int64_t)) {
+    request.sum = static_cast<int64_t>(decoder.BigEndian64());
+  } else if (!decoder.rest().empty()) {
+    request.outcome = static_cast<RequestRecord::Outcome>(decoder.Byte());
+    request.key_fingerprint = decoder.BigEndian64();
+    if (request.HasEffect() || request.outcome > RequestRecord::kLastOutcome) return DamagedRecord("request");
+  }
   if (!decoder.Done()) return DamagedRecord("request");
   return request;
 }

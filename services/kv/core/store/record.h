@@ -171,11 +171,19 @@ struct MemberRecord {
 
 // The result of a write with a request id.
 struct RequestRecord {
+  // All except the first are outcomes without an effect. The numbers are stored.
+  enum class Outcome : uint8_t { kWritten, kUnchanged, kConditionFailed, kWrongType, kNotInteger, kOverflow };
+  static constexpr Outcome kLastOutcome = Outcome::kOverflow;
+
   RequestTag tag;
-  Timestamp version;
-  std::optional<int64_t> sum = {};  // This and the rest as in WriteResult.
+  Timestamp version;                // Of the event. Without an effect, that event has only this record.
+  std::optional<int64_t> sum = {};  // These three as in WriteResult.
   size_t added = 0;
   size_t removed = 0;
+  Outcome outcome = Outcome::kWritten;
+  uint64_t key_fingerprint = 0;  // Of the key that an error names; 0: none. A key can be 16 KiB long.
+
+  bool HasEffect() const { return outcome == Outcome::kWritten; }
 };
 
 // Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".

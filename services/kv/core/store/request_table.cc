@@ -3,17 +3,59 @@
 #include <xxhash.h>
 
 #include <iterator>
+#include <map>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 #include "services/storage/coding.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
 namespace {
+
+using Outcome = RequestRecord::Outcome;
+
+// The errors that the data decides.
+struct DecidedError {
+  Outcome outcome;
+  absl::StatusCode code;
+  absl::string_view reason;
+  absl::string_view what;
+};
+constexpr DecidedError kDecidedErrors[] = {
+    {Outcome::kConditionFailed, absl::StatusCode::kFailedPrecondition, reasons::kConditionFailed,
+     "the condition did not hold"},
+    {Outcome::kWrongType, absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
+     "the value had another type"},
+    {Outcome::kNotInteger, absl::StatusCode::kFailedPrecondition, reasons::kValueNotInteger,
+     "the value was no integer"},
+    {Outcome::kOverflow, absl::StatusCode::kOutOfRange, reasons::kCounterOverflow,
+     "the sum was out of range"},
+};
+
+uint64_t FingerprintOf(absl::string_view bytes) {
+  return XXH3_64bits(bytes.data(), bytes.size());
+}
+
+// The first error may have shown a part of a value, so only its code, reason and key are repeated.
+absl::Status RepeatError(const RequestRecord& record, absl::Span<const Operation> operations) {
+  const DecidedError& error = *absl::c_find_if(
+      kDecidedErrors, [&](const DecidedError& each) { return each.outcome == record.outcome; });
+  const auto failed = absl::c_find_if(operations, [&](const Operation& operation) {
+    return FingerprintOf(operation.key) == record.key_fingerprint;
+  });
+  const bool names_key = failed != operations.end();
+  const std::string message =
+      absl::StrCat(error.what, names_key ? " for key " + Printable(failed->key) : "", " when request id ",
+                   record.tag.id, " ran before; to try again, use a new request id");
+  const absl::Status status = WithMetadata(MakeError(error.code, error.reason, message), "replayed", "true");
+  return names_key ? WithMetadata(status, "key", failed->key) : status;
+}
 
 std::string NumberKey(uint64_t number) {
   std::string key;
@@ -73,10 +115,31 @@ RequestTag RequestTable::TagOf(const Proposal& proposal) {
   std::string effect;
   for (const Operation& operation : proposal.operations) PutEffect(operation, &effect);
   if (proposal.resolution_request) PutString(EncodeResolutionRequest(*proposal.resolution_request), &effect);
-  return {proposal.request_id, XXH3_64bits(effect.data(), effect.size())};
+  return {proposal.request_id, FingerprintOf(effect)};
 }
 
-std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag& tag) const {
+std::optional<RequestRecord> RequestTable::RecordWithoutEffect(RequestTag tag,
+                                                               const absl::StatusOr<WriteResult>& result) {
+  RequestRecord record = {std::move(tag), Timestamp()};
+  if (result.ok()) {
+    if (result->version.counter != 0) return std::nullopt;
+    if (result->found) record.tag.before = RequestTag::Before::kPresent;
+    record.outcome = Outcome::kUnchanged;
+    return record;
+  }
+  const std::string reason = ErrorReason(result.status());
+  const auto error =
+      absl::c_find_if(kDecidedErrors, [&](const DecidedError& each) { return each.reason == reason; });
+  if (error == std::end(kDecidedErrors)) return std::nullopt;
+  record.outcome = error->outcome;
+  const std::map<std::string, std::string> metadata = ErrorMetadata(result.status());
+  if (const auto key = metadata.find("key"); key != metadata.end())
+    record.key_fingerprint = FingerprintOf(key->second);
+  return record;
+}
+
+std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(
+    const RequestTag& tag, absl::Span<const Operation> operations) const {
   const auto before = by_id_.find(tag.id);
   if (before == by_id_.end()) return std::nullopt;
   const RequestRecord& record = before->second.request;
@@ -84,8 +147,9 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
     return InvalidInput(reasons::kRequestIdReused,
                         absl::StrCat("request id ", tag.id, " has been used for another write"));
   }
+  if (!record.HasEffect() && record.outcome != Outcome::kUnchanged) return RepeatError(record, operations);
   WriteResult result;
-  result.version = record.version;
+  if (record.HasEffect()) result.version = record.version;
   result.replayed = true;
   result.sum = record.sum;
   result.added = record.added;
@@ -98,8 +162,12 @@ void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
   LAMPPOST_CHECK(!request.tag.id.empty(), "only writes with a request id are recorded");
   const auto [known, is_new] = by_id_.try_emplace(request.tag.id, Entry{next_number_, request});
   if (!is_new) {
-    // The sum of a field arrives with its element, right behind the header.
     auto& [number, held] = known->second;
+    if (request.HasEffect() && !held.HasEffect()) {
+      Drop(known->second, batch);
+      return Record(request, batch);
+    }
+    // The sum of a field arrives with its element, right behind the header.
     if (held.sum || !request.sum || held.version != request.version) return;
     held.sum = request.sum;
     return batch->Put(Space::kRequests, NumberKey(number), EncodeRequest(held));
@@ -116,10 +184,7 @@ void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
 
 void RequestTable::Adopt(const RequestRecord& request, WriteBatch* batch) {
   const auto known = by_id_.find(request.tag.id);
-  if (known != by_id_.end() && known->second.request.version == request.version) {
-    Queue& queue = QueueOf(request);
-    Drop(&queue, queue.find(known->second.number), batch);
-  }
+  if (known != by_id_.end() && known->second.request.version == request.version) Drop(known->second, batch);
   Record(request, batch);
 }
 
@@ -139,6 +204,11 @@ std::vector<RequestRecord> RequestTable::NotCoveredBy(const VersionVector& known
     }
   }
   return requests;
+}
+
+void RequestTable::Drop(const Entry& entry, WriteBatch* batch) {
+  Queue& queue = QueueOf(entry.request);
+  Drop(&queue, queue.find(entry.number), batch);
 }
 
 RequestTable::Queue::iterator RequestTable::Drop(Queue* queue, Queue::iterator position, WriteBatch* batch) {

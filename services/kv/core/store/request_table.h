@@ -1,4 +1,7 @@
-// Recent request ids with their results, so that a retried write is applied once.
+// Recent request ids with their results, so that each id has one answer, and its write is applied once.
+//
+// A write without an effect has a record only if a further attempt could do harm; see Replica::WriteNow. No
+// record holds a key or a value.
 //
 // Bounded: beyond `entries_max`, an old id is dropped, and a later retry of it counts as a new write. The
 // node's own writes and those of its peers can each claim half of the table. So the catch-up after a crash
@@ -22,6 +25,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/types/span.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/record.h"
 #include "services/storage/storage.h"
@@ -38,11 +42,18 @@ class RequestTable {
 
   // Returns the request id of a write with a fingerprint of its effect; empty without a request id.
   static RequestTag TagOf(const Proposal& proposal);
-  // Returns the result of an earlier attempt, if there was one. INVALID_ARGUMENT (REQUEST_ID_REUSED): the id
-  // was used for another write.
-  std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag) const;
+  // Returns the record, without its version, of a write for which the data has decided that it has no effect.
+  // Returns nothing for a write with an effect, and for a refusal that can pass, such as DISK_FULL.
+  static std::optional<RequestRecord> RecordWithoutEffect(RequestTag tag,
+                                                          const absl::StatusOr<WriteResult>& result);
+  // Returns the result or the error of an earlier attempt, if there was one. Such an error has the
+  // metadata "replayed". operations: those of the tag. INVALID_ARGUMENT (REQUEST_ID_REUSED): the id was used
+  // for another write.
+  std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag,
+                                                    absl::Span<const Operation> operations) const;
 
-  // Stores a new request id, and drops an old one if there are too many. REQUIRES: the id is not empty.
+  // Stores a new request id, and drops an old one if there are too many. If two nodes have run one id, a
+  // record with an effect replaces one without. REQUIRES: the id is not empty.
   void Record(const RequestRecord& request, WriteBatch* batch);
   // As Record, for a record from the table of another node. It has the complete result, so it replaces a
   // record of the same write, and then counts as the newest one.
@@ -65,6 +76,7 @@ class RequestTable {
   Queue& QueueOf(const RequestRecord& request) {
     return request.version.origin.node_id == node_id_ ? own_ : replicated_;
   }
+  void Drop(const Entry& entry, WriteBatch* batch);
   // Returns the next position.
   Queue::iterator Drop(Queue* queue, Queue::iterator position, WriteBatch* batch);
 

@@ -1,5 +1,6 @@
 #include "services/kv/core/store/request_table.h"
 
+#include <array>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -24,7 +25,7 @@ class RequestTableTest : public ::testing::Test {
 
   // Whether the table has the request, as recorded with this counter.
   static bool Has(const RequestTable& table, const std::string& id, uint64_t counter) {
-    const auto replayed = table.Replay(MakeRequest(id, counter).tag);
+    const auto replayed = table.Replay(MakeRequest(id, counter).tag, {});
     return replayed && replayed->ok() && (*replayed)->version.counter == counter;
   }
 
@@ -43,7 +44,7 @@ TEST_F(RequestTableTest, ReplaysOnlyRecordedRequests) {
   EXPECT_TRUE(Has(table, "a", 1));
   EXPECT_FALSE(Has(table, "b", 1));
   EXPECT_FALSE(Has(table, "", 1));
-  EXPECT_EQ(ErrorReason(table.Replay(MakeRequest("a", 2).tag)->status()), "REQUEST_ID_REUSED")
+  EXPECT_EQ(ErrorReason(table.Replay(MakeRequest("a", 2).tag, {})->status()), "REQUEST_ID_REUSED")
       << "the fingerprint belongs to another write";
 }
 
@@ -54,6 +55,27 @@ TEST_F(RequestTableTest, KeepsTheFirstRecordOfARequestId) {
   EXPECT_TRUE(Has(table, "a", 1));
   EXPECT_EQ(table.size(), 1u);
   EXPECT_EQ(Stored(), 1u);
+}
+
+// Otherwise a node would deny a lock that its client has got on the other side of a cut.
+TEST_F(RequestTableTest, PrefersTheRecordOfAnEffectInEitherOrder) {
+  RequestRecord failed = MakeRequest("a", 1);
+  failed.version = {2, {"B", 1}};
+  failed.outcome = RequestRecord::Outcome::kConditionFailed;
+  for (const auto& records : {std::array{failed, MakeRequest("a", 1)}, {MakeRequest("a", 1), failed}}) {
+    RequestTable table("A", 10);
+    WriteBatch batch;
+    for (const RequestRecord& record : records) table.Adopt(record, &batch);
+    EXPECT_TRUE(Has(table, "a", 1));
+    EXPECT_EQ(table.NotCoveredBy({}).size(), 1u);
+  }
+}
+
+TEST_F(RequestTableTest, RecordsNoRefusalThatCanPass) {
+  for (const char* reason : {"OUTCOME_UNKNOWN", "DISK_FULL", "NODE_REMOVED", "SESSION_LOST", "FILLING"}) {
+    const absl::Status refusal = MakeError(absl::StatusCode::kFailedPrecondition, reason, "");
+    EXPECT_FALSE(RequestTable::RecordWithoutEffect({"a", 1}, refusal)) << reason;
+  }
 }
 
 TEST_F(RequestTableTest, DropsTheOldestRequestsInMemoryAndInTheStore) {

@@ -318,9 +318,8 @@ absl::Status Table::Drop(const std::string& key) {
 // An unreadable version counts as none.
 void Table::Announce(Slot* slot, const Version* after, uint64_t now_unix_ms) {
   KeyChange& change = key_changes_.Of(OwnerOf(slot->key));
-  const bool removes_expired = after != nullptr && RemovesExpired(*after);
-  change.is_written |= after != nullptr && !removes_expired;
-  change.is_modified |= !removes_expired;
+  change.is_written |= after != nullptr;
+  change.is_modified |= after == nullptr || !RemovesExpired(*after);
   if (!key_changes_.has_events() || !IsClientKey(slot->key)) return;
   const Version* before = Decoded(slot).value_or(nullptr);
   if (before != nullptr && before->IsHeader() &&

@@ -18,7 +18,7 @@ namespace {
 struct UndoEntry {
   UndoLog::EntryKind kind;
   absl::string_view key;
-  uint64_t counter;           // Only of kWrite.
+  uint64_t counter;           // Only of kWrite and kOutcome.
   absl::string_view version;  // kWrite: as in the table. kReceived: from EncodeVersion.
 };
 
@@ -28,7 +28,7 @@ absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(c
   for (Decoder decoder(record); !decoder.Done();) {
     const UndoEntry entry = {static_cast<UndoLog::EntryKind>(decoder.Byte()), keys.Get(&decoder),
                              counter ^= decoder.Varint(), decoder.StringView()};
-    if (!decoder.ok() || entry.kind > UndoLog::kReceived) return DamagedRecord("undo");
+    if (!decoder.ok() || entry.kind > UndoLog::kOutcome) return DamagedRecord("undo");
     visit(entry);
   }
   return absl::OkStatus();
@@ -60,7 +60,7 @@ absl::Status UndoLog::Load(const StoreReader& store) {
     Decoder number(cursor->key().substr(kUndoKeyPrefix.size()));
     staged_.number = number.BigEndian64();
     const absl::Status status = ForEachUndoEntry(cursor->value(), [this](const UndoEntry& entry) {
-      if (entry.kind == kWrite) NoteWrite(entry.key, entry.counter);
+      if (entry.kind == kWrite || entry.kind == kOutcome) NoteWrite(entry.key, entry.counter);
     });
     if (!status.ok() || !number.Done()) return DamagedRecord("undo");
     EndStaged();
@@ -127,6 +127,12 @@ void UndoLog::AddFinalWrite(const std::string& key) {
 
 void UndoLog::AddReceived(const std::string& key, const Version& version) {
   if (Contains(key) && !IsUndoing()) AddEntry(kReceived, key, 0, EncodeVersion(version));
+}
+
+// No key is empty.
+void UndoLog::AddOutcome(uint64_t counter) {
+  AddEntry(kOutcome, "", counter, "");
+  NoteWrite("", counter);
 }
 
 void UndoLog::Forget(const Records& records) {

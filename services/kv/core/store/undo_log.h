@@ -34,7 +34,7 @@ namespace lamppost::kv {
 
 class UndoLog {
  public:
-  enum EntryKind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2 };
+  enum EntryKind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2, kOutcome = 3 };
 
   // How to take back the writes of one key.
   struct Step {
@@ -68,6 +68,8 @@ class UndoLog {
   // A write that is acknowledged at once. The earlier writes of the key can no longer be undone.
   void AddFinalWrite(const std::string& key);
   void AddReceived(const std::string& key, const Version& version);
+  // An event that stores only the outcome of a request id. It counts as an unconfirmed write without a step.
+  void AddOutcome(uint64_t counter);
 
   // Forgets the writes up to this counter, or only the records that have no later one. No effect during an
   // undo.

@@ -47,9 +47,16 @@ class Recorder : public Observer {
   }
 };
 
+inline std::vector<NodeSpec> TwoNodes(Shape shape) {
+  std::vector<NodeSpec> nodes = FullMesh({"A", "B"});
+  for (NodeSpec& node : nodes) node.shape = shape;
+  return nodes;
+}
+
 class ReplicaTest : public ::testing::Test {
  protected:
-  explicit ReplicaTest(const Tuning& tuning = Tuning()) : cluster_(FullMesh({"A", "B"}), tuning, &recorder_) {
+  explicit ReplicaTest(const Tuning& tuning = Tuning(), Shape shape = Shape::kCluster)
+      : cluster_(TwoNodes(shape), tuning, &recorder_) {
     EXPECT_TRUE(cluster_.Start(0).ok());
     EXPECT_TRUE(cluster_.Start(1).ok());
     Settle();

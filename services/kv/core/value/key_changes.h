@@ -50,9 +50,10 @@ struct KeyEvent {
 // Consecutive changes of one key and of its elements.
 struct KeyChange {
   std::string key;
-  // It has a new version, other than the removal of an expired value.
+  // It has a new version, or a write of it has stored a request id without one.
   bool is_written = false;
-  // The same, except for an Operation::is_rewrite. Also set for a change without a new version.
+  // It has changed, with or without a new version. The removal of an expired value does not count, nor does
+  // an Operation::is_rewrite.
   bool is_modified = false;
   // It is a list, sorted set or stream that shows new elements. Also set if a stream has lost a consumer
   // group, whose readers must stop waiting.

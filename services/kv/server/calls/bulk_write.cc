@@ -92,8 +92,9 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   write.set_retry(request_.retry());
   write.set_replicas(request_.replicas());
   if (request_.has_session()) write.mutable_session()->Swap(request_.mutable_session());
-  absl::StatusOr<Proposal> proposal = ReadProposal(write, limits_, deadline_);
+  absl::StatusOr<Proposal> proposal = ReadProposal(write, limits_, deadline_, is_repeated_);
   if (!proposal.ok()) return proposal.status();
+  proposal->pipeline = pipeline_;
   if (absl::Status status = node_context_->CheckWritableAfter(proposal->session); !status.ok()) return status;
   // The replica would reject it too late to keep the following batches from overtaking it.
   const auto committed = node_context_->driver()->published()->Now().committed;
@@ -154,7 +155,7 @@ void BulkStream::OfferHeld() {
     Slot& slot = slots_[slots_.size() - held_];
     auto waiter = std::make_unique<Waiter>(shared_from_this(), slot.number);
     const absl::Status refusal =
-        node_context_->late_attempts()->Offer(&*slot.proposal, slot.bytes, waiter.get(), slot.route_version);
+        node_context_->driver()->Offer(&*slot.proposal, slot.bytes, waiter.get(), slot.route_version);
     if (refusal.ok()) {
       waiter.release();  // It deletes itself.
       slot.proposal.reset();

@@ -119,6 +119,7 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
         context_(context),
         on_done_(std::move(on_done)),
         deadline_(absl::FromChrono(context->deadline())),
+        is_repeated_(IsRepeated(*context)),
         authorizer_(node_context->AuthorizerFor(context, security::Right::kWrite)) {}
 
   // Creates a slot for the batch that was read.
@@ -139,7 +140,10 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
   BulkBudget* const budget_;
   grpc::CallbackServerContext* const context_;
   const std::function<void(BulkStream*)> on_done_;
-  const absl::Time deadline_;  // Copied, because the context may be gone when a batch is processed.
+  // These two are copies, because the context may be gone when a batch is processed.
+  const absl::Time deadline_;
+  const bool is_repeated_;
+  const std::shared_ptr<Pipeline> pipeline_ = std::make_shared<Pipeline>();
   security::StreamAuthorizer authorizer_;  // Only used when a read has ended.
   std::shared_ptr<BulkStream> self_;       // Set until gRPC has finished the call.
   grpc::ByteBuffer in_;                    // The message of the read in progress.

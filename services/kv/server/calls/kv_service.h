@@ -275,9 +275,10 @@ class WriteCall : public WriteWaiter {
   const PublishedVersionVectors* const version_vector_;
 };
 
-// Converts a write into a checked proposal. deadline: of the call; may be infinite.
+// Converts a write into a checked proposal. deadline: of the call; may be infinite. is_repeated: IsRepeated.
 template <typename Request>
-absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limits, absl::Time deadline) {
+absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limits, absl::Time deadline,
+                                      bool is_repeated) {
   // The longest time that a write may wait for other members if the caller sets no deadline.
   constexpr absl::Duration kReplicasWaitMax = absl::Seconds(60);
   absl::StatusOr<Proposal> proposal;
@@ -287,6 +288,7 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
     proposal = ToProposal(request);
   }
   if (!proposal.ok()) return proposal;
+  proposal->is_retry |= is_repeated;
   if (absl::Status status = CheckProposal(*proposal, limits); !status.ok()) return status;
   if (proposal->replicas > 1) {
     proposal->replicas_until_ms =
@@ -313,14 +315,13 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
     const uint64_t bytes = call->request().ByteSizeLong();
     auto* const waiter =
         new WriteCall<Call>(std::move(call), proposal.session, node_context->driver()->published());
-    const absl::Status refusal =
-        node_context->late_attempts()->Offer(&proposal, bytes, waiter, *route_version);
+    const absl::Status refusal = node_context->driver()->Offer(&proposal, bytes, waiter, *route_version);
     if (!refusal.ok()) waiter->Done(refusal);
   };
   const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
     constexpr size_t kWaitingBytesMax = 16 << 10;
     absl::StatusOr<Proposal> proposal =
-        ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()));
+        ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()), IsRepeated(*context));
     if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
     const action::Expire* expire =
         proposal->operations.empty() ? nullptr : proposal->operations.front().As<action::Expire>();

@@ -18,7 +18,6 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 #include "services/kv/driver/published_version_vectors.h"
-#include "services/kv/server/calls/late_attempts.h"
 #include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/codec/codec.h"
@@ -53,8 +52,6 @@ class NodeContext : public CallContext {
   // At a pair, returns the version of the route if this node is the primary, and its state meets the need.
   // Otherwise UNAVAILABLE (NO_PRIMARY), or an error of CheckState. In a cluster, every node runs calls.
   absl::StatusOr<RouteVersion> CheckPrimary(Need need) const;
-  // Takes the writes of clients for the driver.
-  LateAttempts* late_attempts() { return &late_attempts_; }
   // Null in a cluster.
   Proxy* proxy() const { return proxy_.get(); }
   // Whether a call on keys belongs to the proxy.
@@ -81,7 +78,6 @@ class NodeContext : public CallContext {
   const std::string own_id_;
   Driver* const driver_;
   SessionGate sessions_;
-  LateAttempts late_attempts_{driver_};
   const std::unique_ptr<Proxy> proxy_;
   Ingress* ingress_ = nullptr;
   bool may_be_witness_ = false;

@@ -23,6 +23,10 @@ namespace {
 // The metadata of a passed-on call: the replica's timestamp, and ClusterId::final_value in decimal.
 constexpr char kPassedOnKey[] = "lamppost-passed-on-bin";
 constexpr char kClusterIdKey[] = "lamppost-cluster-id";
+// gRPC sets the first key in each further attempt (gRFC A6). Applications must not send keys with its prefix,
+// so a passed-on call has the second one.
+constexpr char kPreviousAttemptsKey[] = "grpc-previous-rpc-attempts";
+constexpr char kRepeatedKey[] = "lamppost-repeated";
 
 // A serialised request or response. In all of them, field 1 is the clock, and serialisers write it first.
 // Should a client put it elsewhere, it stays there, and protobuf prefers it to the new one.
@@ -67,6 +71,11 @@ class StampedMessage {
 
 }  // namespace
 
+bool IsRepeated(const grpc::CallbackServerContext& context) {
+  return security::MetadataOf(context, kPreviousAttemptsKey).value_or("0") != "0" ||
+         security::MetadataOf(context, kRepeatedKey);
+}
+
 // The part of a passed-on call that does not depend on its number of messages. The clock counts the same
 // messages as events as for a call that runs here (call_context.h). The others pass unchanged.
 class Proxy::Call : public std::enable_shared_from_this<Call> {
@@ -104,6 +113,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     call_context_->ShowClock(&timestamp);
     primary_context_->AddMetadata(kPassedOnKey, timestamp.SerializeAsString());
     primary_context_->AddMetadata(kClusterIdKey, absl::StrCat(seat_.cluster_id));
+    if (!method_.only_reads && IsRepeated(*context_)) primary_context_->AddMetadata(kRepeatedKey, "1");
     return absl::OkStatus();
   }
 
@@ -455,8 +465,8 @@ absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, K
     if (std::exchange(policy_number_, policy_number) != policy_number) connections_ = {};
   }
   std::vector<std::shared_ptr<Connection>>& connections = connections_[kind];
-  auto free = std::ranges::find_if(connections,
-                                   [](const auto& each) { return each->calls < kPairCallsPerConnection; });
+  auto free =
+      std::ranges::find_if(connections, [](const auto& each) { return each->calls < kPairCallsPerConnection; });
   if (free == connections.end()) {
     if (connections.size() == kConnectionsMax) {
       constexpr int64_t kRetryDelayMs = 100;

@@ -47,6 +47,10 @@ namespace lamppost::kv {
 // heartbeats would be so late that the primary is deposed.
 constexpr int kPairCallsPerConnection = 100;
 
+// Whether the client's gRPC library has repeated the call by itself, under a retry policy. That also holds
+// for a call that the replica has passed on.
+bool IsRepeated(const grpc::CallbackServerContext& context);
+
 // The way to the peer. Both functions are thread-safe, and do not block.
 struct PrimaryLink {
   std::function<bool()> is_connected;

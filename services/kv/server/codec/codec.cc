@@ -216,7 +216,7 @@ absl::StatusOr<Proposal> Complete(Proposal proposal, const Request& request) {
   proposal.replicas = std::max<size_t>(request.replicas(), 1);
   proposal.request_id = request.request_id();
   proposal.shows_version = true;
-  if constexpr (requires { request.retry(); }) proposal.may_have_run_elsewhere = request.retry();
+  if constexpr (requires { request.retry(); }) proposal.is_retry = request.retry();
   return proposal;
 }
 

@@ -306,6 +306,8 @@ void AddRequest(const RequestRecord& request, v1::SyncRequest* message) {
   if (request.sum) result->set_sum(*request.sum);
   result->set_added(request.added);
   result->set_removed(request.removed);
+  result->set_outcome(static_cast<v1::RequestOutcome>(request.outcome));
+  result->set_key_fingerprint(request.key_fingerprint);
 }
 
 absl::StatusOr<Requests> RequestsOf(const v1::SyncRequest& message) {
@@ -315,17 +317,21 @@ absl::StatusOr<Requests> RequestsOf(const v1::SyncRequest& message) {
   std::vector<RequestRecord> requests;
   for (const v1::RequestResult& result : message.requests()) {
     if (result.request_id().size() > kRequestIdBytesMax) return Invalid("a request id is too long");
+    if (!v1::RequestOutcome_IsValid(result.outcome())) return Invalid("a request id has an unknown outcome");
     const auto before = result.replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent;
     requests.push_back({.tag = {result.request_id(), result.request_fingerprint(), before},
                         .version = FromProto(result.version()),
                         .sum = result.has_sum() ? std::make_optional(result.sum()) : std::nullopt,
                         .added = static_cast<size_t>(result.added()),
-                        .removed = static_cast<size_t>(result.removed())});
+                        .removed = static_cast<size_t>(result.removed()),
+                        .outcome = static_cast<RequestRecord::Outcome>(result.outcome()),
+                        .key_fingerprint = result.key_fingerprint()});
   }
   return std::make_shared<const std::vector<RequestRecord>>(std::move(requests));
 }
 
 // The enumerators of core and protocol have the same numbers.
+static_assert(static_cast<int>(RequestRecord::kLastOutcome) == v1::RequestOutcome_MAX);
 static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::SERVICE_LEVEL_NORMAL);
 static_assert(static_cast<int>(Refusal::kGap) == v1::SYNC_REFUSAL_GAP);
 static_assert(static_cast<int>(Refusal::kOtherIncarnation) == v1::SYNC_REFUSAL_OTHER_INCARNATION);
