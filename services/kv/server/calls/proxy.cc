@@ -466,7 +466,7 @@ absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, K
   }
   std::vector<std::shared_ptr<Connection>>& connections = connections_[kind];
   auto free =
-      std::ranges::find_if(connections, [](const auto& each) { return each->calls < kPairCallsPerConnection; });
+      std::ranges::find_if(connections, [](const auto& each) { return each->calls < kCallsPerConnection; });
   if (free == connections.end()) {
     if (connections.size() == kConnectionsMax) {
       constexpr int64_t kRetryDelayMs = 100;

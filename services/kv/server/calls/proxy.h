@@ -64,8 +64,11 @@ class Proxy {
   using Bytes = grpc::ByteBuffer;
   using Descriptor = google::protobuf::Descriptor;
 
+  // A server still counts a call for a moment after its answer has left, and gRPC 1.83 refuses a new call
+  // while too many count. So each call leaves room for its predecessor.
+  static constexpr int kCallsPerConnection = kPairCallsPerConnection / 2;
   // For each of the three kinds of calls. Beyond them: RESOURCE_EXHAUSTED (OVERLOADED).
-  static constexpr size_t kConnectionsMax = 32;
+  static constexpr size_t kConnectionsMax = 64;
 
   // The context must outlive the proxy, and the proxy all calls.
   explicit Proxy(CallContext* call_context);
