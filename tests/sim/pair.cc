@@ -169,7 +169,8 @@ void Pair::OnStopped(NodeIndex node, Loss loss, size_t) {
 
 // After a single fault at one node, the other node has all writes. It also has all shown writes, unless the
 // lossy node was allowed to serve alone. A write is also lost if a node has only a part of it. So is a claim,
-// if only the lost disk knew that it has doomed the peer's unconfirmed writes.
+// if only the lost disk knew that it has doomed the peer's unconfirmed writes. A stored outcome is a write
+// without versions.
 void Pair::NoteDiskLoss(NodeIndex lossy) {
   has_lost_disk_ = true;
   lossy_nodes_.insert(lossy);
@@ -179,22 +180,29 @@ void Pair::NoteDiskLoss(NodeIndex lossy) {
   kv::VersionVector kept;
   bool has_claim = false;
   bool has_undo_log = false;
+  std::set<std::string> missing_ids = may_lose_shown_write ? shown_outcomes_ : std::set<std::string>();
   for (const Node* const node : nodes_) {
     const kv::State state = StateOn(*node);
     needed.RaiseAll(state.received);
     kept.RaiseAll(state.version_vector);
     has_claim |= kv::ReadEpochRecord(node->disk().undamaged())->claims >= shown_claims_;
     has_undo_log |= node->HasUndoLog();
+    for (const auto record = node->disk().undamaged().Scan(kv::Space::kRequests, "", ""); record->Valid();
+         record->Next())
+      missing_ids.erase(kv::DecodeRequest(record->value())->tag.id);
   }
-  bool is_lost = !has_claim && has_undo_log;
+  bool is_lost = (!has_claim && has_undo_log) || !missing_ids.empty();
   world_->facts()->ForEachWrite(kept, needed, [&](const Write& write) {
     is_lost |= !write.internal || std::ranges::any_of(write.changes, &Write::Change::is_removal);
   });
   if (is_lost) EndPromises(PromiseEnd::kNoCopy);
 }
 
-void Pair::OnReply(NodeIndex index, const Request&, const Reply&) {
+void Pair::OnReply(NodeIndex index, const Request& request, const Reply& reply) {
   const Node& node = *nodes_[index];
+  if (IsDeclined(reply.result()) &&
+      (world_->facts()->KeepsAnyOutcome(request.proposal) || IsReplay(reply.result())))
+    shown_outcomes_.insert(request.proposal.request_id);
   if (needs_operator_)
     findings_->Violated("asks", absl::StrCat(NodeId(index), " serves without the writes of an emptied disk"));
   if (world_->facts()->MayServeAlone(index)) lone_servers_.insert(index);

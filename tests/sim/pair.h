@@ -121,7 +121,8 @@ class Pair : public Observer {
   bool needs_operator_ = false;       // The witness can tell that acknowledged writes are lost.
   std::set<NodeIndex> lone_servers_;  // Have replied since the last recovery while they could serve alone.
   kv::VersionVector shown_;           // The writes on which replies may have depended.
-  uint64_t shown_claims_ = 0;         // The same for ElectionState::claims.
+  std::set<std::string> shown_outcomes_;  // The request ids whose stored outcome a reply has shown.
+  uint64_t shown_claims_ = 0;             // The same for ElectionState::claims.
 };
 
 }  // namespace lamppost::sim
