@@ -50,7 +50,8 @@ class CollectionCallsTest : public testing::TransactionTest {
 
   // Returns the reason of the error, or "".
   std::string Write(const v1::WriteRequest& request, NodeIndex node = 0) {
-    absl::StatusOr<Proposal> proposal = ReadProposal(request, Limits(), absl::InfiniteFuture());
+    absl::StatusOr<Proposal> proposal =
+        ReadProposal(request, Limits(), absl::InfiniteFuture(), /*is_repeated=*/false);
     if (!proposal.ok()) return ErrorReason(proposal.status());
     cluster_.Run(node, [&](Replica* replica) { replica->Propose(*proposal); });
     return ErrorReason(recorder_.last_reply.status());
