@@ -57,7 +57,7 @@ services:
     ports: ["127.0.0.1:6380:6379"]
   witness:
     <<: *server
-    environment: {LAMPPOST_KV_ID: W, LAMPPOST_KV_SECRET_FILE: /secrets/secret}
+    environment: {LAMPPOST_KV_ID: W, LAMPPOST_KV_AS_WITNESS: "true", LAMPPOST_KV_SECRET_FILE: /secrets/secret}
     volumes: ["witness:/var/lib/lamppost", "witness-secret:/secrets:ro"]
 
 volumes: {node-a: , node-b: , witness: , cluster-secrets: , witness-secret: }

@@ -141,7 +141,7 @@ absl::Status Issuer::ReadSecrets() {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCertificateOfAnother,
                      absl::StrCat(files_.secret,
                                   " contains the secret of a witness (lpw_), but a member needs that of its "
-                                  "cluster (lps_); a witness has neither --peers nor --witness"));
+                                  "cluster (lps_); start a witness with --as-witness"));
   }
   if (!secrets_.empty() && *secrets != secrets_)
     Log(LogLevel::kInfo, "loaded the changed secret file", {{"secrets", secrets->size()}});

@@ -67,6 +67,7 @@ absl::StatusOr<std::unique_ptr<Cluster>> Cluster::StartWitness(const std::string
   if (!port.ok()) return port.status();
   std::unique_ptr<Cluster> witness(new Cluster(program, "sync", directory, {*port}));
   witness->first_name_ = 'W';
+  witness->flags_ = {"--as-witness"};
   if (absl::Status status = witness->StartNode(0); !status.ok()) return status;
   return witness;
 }

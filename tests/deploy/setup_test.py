@@ -141,7 +141,7 @@ class ProtectedPairTest(SetupTestCase):
 
         pair.replace("W")
         self.assertRegex(pair.perform(block.replace("# at A", "# at W").replace("replace A", "replace W")), PROTECTED)
-        hosts.wait_for("the new witness's record", lambda: "A/" in self.at("W", "lamppost scan"))
+        hosts.wait_for("the new witness's record", lambda: "A/" in self.at("W", "lamppost scan lamppost/witness/"))
         pair.await_safety()
         pair.host("B").power_off()
         self.addCleanup(pair.host("B").boot)

@@ -83,7 +83,8 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         pair.operate("Empty the witness")
         hosts.wait_for("a new record",
-                       lambda: all(f"{node}/" in pair.host("W").ask("lamppost scan") for node in NODES), LIMIT_S)
+                       lambda: all(f"{node}/" in pair.host("W").ask("lamppost scan lamppost/witness/")
+                                   for node in NODES), LIMIT_S)
         pair.await_safety()
 
     def test_witness_can_be_removed_and_added_again(self):

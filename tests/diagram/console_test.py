@@ -89,7 +89,7 @@ class OverviewTest(WithConsole):
 
 class WitnessTest(unittest.TestCase):
     def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
-        witness = self.enterContext(Node("W"))
+        witness = self.enterContext(Node("W", "--as-witness"))
         start(witness)
         options = "--enable-faults", "--witness", f"http://{witness.address}"
         a, b = self.enterContext(cluster("AB", *options, kind=RedisNode))

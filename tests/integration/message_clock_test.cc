@@ -71,6 +71,7 @@ class MessageClockTest : public ::testing::Test {
     a_.set_peers({to_b_.address()});
     b_.set_peers({to_a_.address()});
     ASSERT_OK(functions_.Start());
+    *witness_.flags() = {"--as-witness"};
     ASSERT_OK(witness_.Start());
     for (Node* node : {&a_, &b_}) {
       *node->flags() = {kEnableFaults, "--redis-port", absl::StrCat(ReservePort().value()), "--witness",

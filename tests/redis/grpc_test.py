@@ -14,9 +14,10 @@ from tests.redis import http2
 from tests.redis.servers import NodeWithRoles, ServerTest, make_primary
 from tests.redis.tls_pair import TlsPairTest
 from tests.redis.witness_test import KV, WitnessTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, cluster, wait_for
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, cluster, start, wait_for
 
 ADMIN = "lamppost.kv.v1.AdminService/"
+TEXT = http2.field(1, b"text")  # A Value.
 
 
 def reason_of(answer):
@@ -35,7 +36,7 @@ def get(node, key, **fields):
 
 
 class Watch(contextlib.AbstractContextManager):
-    """A watch over HTTP, which never moves to another node. `session` is that of its latest message."""
+    """A watch over HTTP, which never moves to another node. `message` is its latest message."""
 
     def __init__(self, node, **request):
         self._connection = http.client.HTTPConnection(node.address, timeout=TIMEOUT_S)
@@ -43,7 +44,7 @@ class Watch(contextlib.AbstractContextManager):
         self._connection.request("POST", f"/{KV}Watch", struct.pack(">BI", 0, len(body)) + body,
                                  {"content-type": "application/connect+json"})
         self._response = self._connection.getresponse()
-        self.session = None
+        self.message = None
 
     def __exit__(self, *_):
         self._connection.close()
@@ -54,12 +55,25 @@ class Watch(contextlib.AbstractContextManager):
         message = json.loads(self._response.read(size))
         if is_last:
             return reason_of(message["error"])
-        self.session = message["session"]
+        self.message = message
         return [event["key"] for event in message.get("events", [])]
 
     def read_news(self):
         """Like read, but skips messages without keys."""
         return next(filter(None, iter(self.read, None)))
+
+    def update(self, copy):
+        """Applies messages to a dictionary of texts, up to the next one that is marked as consistent."""
+        while isinstance(end := self.read(), list):
+            copy.update({event["key"]: event["value"]["text"] for event in self.message.get("events", [])})
+            if self.message.get("consistent"):
+                return copy
+        raise AssertionError(f"the watch has ended with {end}")
+
+
+def write(node, texts):
+    return node.post(KV + "Write", operations=[{"put": {"key": key, "value": {"text": text}}}
+                                               for key, text in texts.items()])
 
 
 class PairWithoutRedisTest(ServerTest):
@@ -120,6 +134,65 @@ class PairWithoutRedisTest(ServerTest):
             wait_for(f"{node.id} to serve", lambda node=node: get(node, "lock") is None)
             self.assertEqual(reason_of(node.post(KV + "Put", **take)), "CONDITION_FAILED")
         self.assertIsNone(get(self.a, "lock"))
+
+    def test_a_check_guards_a_write_through_renewals_and_leaves_its_key_alone(self):
+        def guarded(value, **fields):
+            operations = [{"check": {"key": "lock", "condition": {"value": value}}}, {"increment": {"key": "n"}}]
+            return reason_of(self.b.post(KV + "Write", operations=operations, **fields))
+
+        mine = {"text": "mine"}
+        self.assertEqual(guarded(mine), "CONDITION_FAILED")
+        put(self.b, "lock", "mine")
+        version = put(self.b, "lock", "mine", condition={"value": mine})["version"]
+        self.assertIsNone(guarded(mine, requestId="first"))
+        self.assertIsNone(guarded({"data": base64.b64encode(b"mine").decode()}))
+        self.assertEqual(self.b.post(KV + "Get", key="lock")["version"], version)
+        self.assertEqual(guarded({"text": "yours"}), "CONDITION_FAILED")
+        self.assertEqual(guarded({"text": "yours"}, requestId="first"), "REQUEST_ID_REUSED")
+        self.assertEqual(guarded({"set": {"members": ["mine"]}}), "CONDITION_INVALID")
+        self.assertEqual(reason_of(self.b.post(KV + "Write", operations=[{"check": {"key": "lock"}}])),
+                         "CONDITION_INVALID")
+        self.assertIsNone(reason_of(self.b.post(KV + "Delete", key="lock", condition={"value": mine})))
+        self.assertEqual(guarded(mine), "CONDITION_FAILED")
+        self.assertIsNone(guarded(mine, requestId="first", retry=True))
+        self.assertEqual(get(self.b, "n"), "2")
+
+    def test_a_resumed_watch_marks_no_message_that_leaves_half_of_a_batch(self):
+        copy = {"tls/cert": "1", "tls/key": "1"}
+        session = write(self.a, copy)["session"]
+        write(self.a, {"tls/cert": "2", "tls/key": "2"})
+        for part in range(6):
+            write(self.a, {f"tls/other/{part}/{i}": "x" for i in range(100)})
+        write(self.a, {"tls/key": "2", "tls/name": "last"})
+        with Watch(self.b, prefix="tls/", session=session, progressInterval="3600s") as watch:
+            self.assertEqual(len(watch.update(copy)), 603)
+            self.assertEqual(copy["tls/key"], "2")
+
+    def test_the_first_mark_ends_the_listing_even_without_events(self):
+        write(self.a, {f"old/{i}": "x" for i in range(1000)})
+        write(self.a, {f"old/more/{i}": "x" for i in range(1000)})
+        put(self.a, "other", "x")
+        for prefix, count in ("old/", 2000), ("none/", 0):
+            with Watch(self.b, prefix=prefix, session={}, progressInterval="3600s") as watch:
+                self.assertEqual(len(watch.update({})), count)
+
+    def test_each_marked_copy_has_whole_transfers_while_clients_write(self):
+        def transfer(bank):
+            balances = [0] * 700
+            for step in range(150):
+                payers = range(step * 37 % 100, 600, 2)  # Later transfers replace a part of each earlier one.
+                for payer in payers:
+                    balances[payer] -= 1
+                balances[600 + step % 100] += len(payers)
+                write(self.a, {f"{bank}/{i}": str(balances[i]) for i in (*payers, 600 + step % 100)})
+            put(self.a, f"{bank}/end", "0")
+
+        with Watch(self.b, session={}) as watch, concurrent.futures.ThreadPoolExecutor() as pool:
+            transfers, copy = [pool.submit(transfer, bank) for bank in "xyz"], {}
+            while not all(f"{bank}/end" in copy for bank in "xyz"):
+                self.assertEqual(sum(map(int, watch.update(copy).values())), 0)
+            for each in transfers:
+                each.result()
 
     def test_large_values_and_bulk_writes_pass_the_replica(self):
         large = "x" * (1 << 20)
@@ -200,9 +273,9 @@ class FailoverTest(WitnessTest):
             self.assertIn("retryDelay", json.dumps(refusal))
 
             self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
-            for session in watch.session, other.get("session"):
+            for session in watch.message["session"], other.get("session"):
                 self.assertIsNone(get(b, "lock", session=session))
-            resumed = self.enterContext(Watch(b, key="lock", session=watch.session))
+            resumed = self.enterContext(Watch(b, key="lock", session=watch.message["session"]))
             self.assertIsNone(reason_of(put(b, "lock", "B", condition={"exists": False})))
             self.assertEqual(resumed.read_news(), ["lock"])
         self.assert_after_recovery(b, lock="B")
@@ -220,22 +293,55 @@ class FailoverTest(WitnessTest):
             self.assertEqual(watch.read_news(), "PRIMARY_LOST")
 
 
+class WitnessRoleTest(ServerTest):
+    def setUp(self):
+        self.witness = self.enterContext(Node("W", "--as-witness"))
+        start(self.witness)
+
+    def test_it_refuses_each_call_of_a_client(self):
+        record, text = "lamppost/witness/0123456789abcdef", {"text": "1"}
+        calls = [("Put", {"key": "lock", "value": text, "condition": {"exists": False}}),
+                 ("Put", {"key": record, "value": text}), ("Delete", {"key": record}), ("Increment", {"key": record}),
+                 ("Expire", {"key": record, "ttl": "1s"}), ("UpdateMap", {"key": "k", "put": {"a": text}}),
+                 ("UpdateSet", {"key": "k", "add": ["a"]}), ("Write", {"operations": [{"delete": {"key": "k"}}]}),
+                 ("Get", {"key": "lock"}), ("Scan", {}), ("Scan", {"prefix": "lamppost/"})]
+        calls = [(KV + method, request) for method, request in calls]
+        calls += [(ADMIN + "AddMember", {"address": "127.0.0.1:1", "nodeId": "X"}), (ADMIN + "Explain", {"key": "k"}),
+                  (ADMIN + "ListConflicts", {}), (ADMIN + "Rescue", {})]
+        for method, request in calls:
+            answer = self.witness.post(method, **request)
+            self.assertEqual((answer.get("code"), reason_of(answer)), ("unavailable", "NODE_IS_WITNESS"), method)
+        with Watch(self.witness, key="lock") as watch:
+            self.assertEqual(watch.read(), "NODE_IS_WITNESS")
+        status = self.witness.post(KV + "Status")
+        self.assertEqual((status["isWitness"], status.get("keys"), status.get("tombstones")), (True, None, None))
+
+        self.assertIsNone(reason_of(put(self.witness, record, "A/1", condition={"exists": False})))
+        self.assertIn(record, self.witness.cli("scan", "lamppost/witness/"))
+
+    def test_no_cluster_takes_it_as_a_member(self):
+        [node] = self.enterContext(cluster("A"))
+        self.assertEqual(reason_of(node.post(ADMIN + "AddMember", address=self.witness.address)), "SHAPE_MISMATCH")
+
+
 class RightsTest(TlsPairTest):
     """Each node has its own users."""
 
     def setUp(self):
         super().setUp()
         PROGRAMS.run("tls", "init", self.tls, "node/A=127.0.0.1", "node/B=127.0.0.1", "node/C=127.0.0.1",
-                     "user/ops=admin", "user/reader=read", "user/writer=read,write")
+                     "user/ops=admin", "user/reader=read", "user/writer=read,write", "user/blind=write")
         self.primary, self.replica = self.start_tls_pair()
 
     def may_put(self, node, certificate, **metadata):
+        return self.may_call(node, certificate, "Put", http2.field(2, b"key") + http2.field(3, TEXT), metadata)
+
+    def may_call(self, node, certificate, method, request, metadata):
         context = self.context(certificate)
         context.set_alpn_protocols(["h2"])
-        request = http2.field(2, b"key") + http2.field(3, http2.field(1, b"text"))
         with context.wrap_socket(socket.create_connection((node.host, node.port), TIMEOUT_S),
                                  server_hostname=node.host) as connection:
-            return http2.succeeds(connection, f"/{KV}Put", metadata, request)
+            return http2.succeeds(connection, f"/{KV}{method}", metadata, request)
 
     def token_of(self, user):
         return (self.tls / f"user-{user}.token").read_text().strip()
@@ -251,6 +357,17 @@ class RightsTest(TlsPairTest):
                     self.assertFalse(self.may_put(node, certificate, **claim), (node.id, certificate, claim))
                 self.assertFalse(self.may_put(node, None, authorization=f"Bearer {self.token_of('reader')}", **claim))
         self.assertTrue(self.may_put(self.primary, f"node-{self.replica.id}", **claims[1]), "the claims are genuine")
+
+    def test_a_condition_on_a_value_also_needs_the_role_read(self):
+        condition = http2.field(3, TEXT)
+        check = http2.field(8, http2.field(1, b"key") + http2.field(2, condition))
+        requests = {"Put": http2.field(2, b"key") + http2.field(3, TEXT) + http2.field(9, condition),
+                    "Write": http2.field(2, check), "BulkWrite": http2.field(3, check)}
+        for node in self.primary, self.replica:
+            self.assertTrue(self.may_put(node, "user-blind"))
+            for method, request in requests.items():
+                self.assertTrue(self.may_call(node, "user-writer", method, request, {}), method)
+                self.assertFalse(self.may_call(node, "user-blind", method, request, {}), method)
 
     def test_the_users_of_the_primary_decide(self):
         def hash_of(user):

@@ -72,7 +72,7 @@ class SecretPairTest(ServerTest):
         access = self.folder() / "access"
         self.token = PROGRAMS.run("secret", "user", access, "app", "read,write").strip()
         options = ["--listen", "127.0.0.1", "--secret-file", "secret"]
-        self.witness = self.enterContext(Node("W", *options, environment=environment))
+        self.witness = self.enterContext(Node("W", "--as-witness", *options, environment=environment))
         options += ["--access-file", access, "--witness", f"https://{self.witness.address}", *self.patience]
         self.nodes = [self.enterContext(RedisNode(node_id, *options, environment=environment)) for node_id in "AB"]
         self.servers = [self.witness, *self.nodes]
@@ -318,7 +318,8 @@ class HostileWitnessTest(SecretPairTest):
             self.pairs.append((key.with_suffix(".crt"), key))
         self.admin = ["--tls-ca", self.loot / "ca.crt", "--tls-cert", self.loot / "user-ops.crt",
                       "--tls-key", self.loot / "user-ops.key"]
-        self.assertIn("lamppost/witness/", attempt(self.witness, *self.admin, "scan"), "the forgeries must be valid")
+        self.assertRegex(attempt(self.witness, *self.admin, "scan", "lamppost/witness/"), r"A/\w{16}",
+                         "the forgeries must be valid")
 
     def test_it_reads_nothing(self):
         token = (self.loot / "admin.token").read_text().strip()

@@ -93,7 +93,8 @@ class OnHost:
 
 
 class Witness(OnHost, Node):
-    pass
+    def __init__(self, place, node_id, **settings):
+        super().__init__(place, node_id, "--as-witness", **settings)
 
 
 class DataNode(OnHost, RedisNode):

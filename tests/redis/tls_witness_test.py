@@ -14,8 +14,8 @@ class TlsWitnessTest(TlsPairTest):
         super().setUp()
         self.certify(self.tls)
         PROGRAMS.run("tls", "init", self.tls, "server/W=127.0.0.1", "user/reader=read")
-        self.witness = self.launch(Node("W", "--listen", "127.0.0.1", "--access-file", self.tls / "access",
-                                        *self.files_of("server-W")))
+        self.witness = self.launch(Node("W", "--as-witness", "--listen", "127.0.0.1",
+                                        "--access-file", self.tls / "access", *self.files_of("server-W")))
         self.primary, self.replica = self.start_tls_pair("--witness", self.witness.address)
         for node in (self.primary, self.replica):
             wait_for("protection", lambda: node.metric("lamppost_kv_pair_witness_protected"))

@@ -434,26 +434,26 @@ class SetUpTest(WitnessTest):
         for options, error in [(witness, "needs exactly two members"),
                                ([*peer, "--witness", peer[1]], "is one of --peers"),
                                ([*peer, "--witness", node.address], "is this node"),
-                               ([*peer, "--witness", "https://127.0.0.1:2"], "TLS")]:
+                               ([*peer, "--witness", "https://127.0.0.1:2"], "TLS"),
+                               (["--as-witness"], "and --redis-port")]:
             with self.subTest(options):
                 result = subprocess.run(list(map(str, node.command() + options)), capture_output=True, text=True,
                                         timeout=TIMEOUT_S, check=False)
                 self.assertEqual(result.returncode, 2)
-                self.assertRegex(result.stderr, f"--witness.*{error}")
+                self.assertRegex(result.stderr, f"-witness.*{error}")
 
     def test_an_unfit_witness_grants_no_claim(self):
         a, b, w = self.start_hosts()
         options = w.options
-        for node_id, more, error in [("A", [], "is this node itself"), ("B", [], "is a member of this cluster"),
-                                     ("W", ["--durability", "interval"], "runs with --durability interval"),
-                                     ("W", ["--peers", "127.0.0.1:1"], "has peers")]:
+        for node_id, omitted, error in [("A", [], "is this node itself"), ("B", [], "is a member of this cluster"),
+                                     ("W", ["--as-witness"], "runs without --as-witness")]:
             w.empty_disk()
-            w.id, w.options = node_id, options + more
+            w.id, w.options = node_id, [option for option in options if option not in omitted]
             w.start()
             self.wait_for_problem(a, error)
             self.assertEqual(a.call("SET", "k", error), "OK")
         b.kill()
-        self.wait_until_refused(a, "has peers")
+        self.wait_until_refused(a, "runs without --as-witness")
 
     def start_second_pair(self, *node_ids):
         """Starts another pair with the same cluster name on the same hosts. Its second node is the primary."""

@@ -33,7 +33,7 @@ launch() {
 # The witness is the node W.
 start_node() {
   if [ "$1" = W ]; then
-    launch W "$KV" --id W --port "${PORT[W]}" --data-dir "$OUT/data/W"
+    launch W "$KV" --id W --as-witness --port "${PORT[W]}" --data-dir "$OUT/data/W"
   else
     start "$1" --redis-port "${REDIS_PORT[$1]}" ${PORT[W]:+--witness "$(url W)"}
   fi

@@ -11,7 +11,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
-#include "clients/cli/setup/layout.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
 #include "services/kv/core/store/record.h"
@@ -32,13 +31,8 @@ std::string WithVerb(const NodeNames& names, absl::string_view singular, absl::s
   return absl::StrCat(Enumerate(names), " ", names.size() == 1 ? singular : plural);
 }
 
-// A witness is an ordinary server without peers, so only its id tells it from a single node. Its records
-// would not: it has none until the nodes reach it, and reading them would advance the clock of a lab's node.
 bool IsWitnessAnswer(const NodeStatus& node) {
-  const kv::v1::StatusResponse& status = node.result.response;
-  const bool has_its_id =
-      status.node_id() == kWitnessId || status.node_id() == "witness";  // As in the chart.
-  return node.result.ok() && has_its_id && status.peers().empty() && !status.has_pair();
+  return node.result.ok() && node.result.response.is_witness();
 }
 
 // The answers of the nodes, arranged by member. The answers must outlive this object.

@@ -118,16 +118,16 @@ TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
 }
 
 TEST_F(VerdictTest, AWitnessIsNoNode) {
-  const Verdict verdict = JudgeCluster({Answer('W', "")});
+  const NodeStatus witness = Answer('W', "", "is_witness: true");
+  const Verdict verdict = JudgeCluster({witness});
   EXPECT_EQ(verdict.sentence,
             "No verdict: W:1 is a witness, which does not know whether its nodes serve; ask a node.");
   EXPECT_EQ(ExitCodeOf(verdict), kExitFailed);
   EXPECT_EQ(VerdictJson(verdict)["served"], false);
-  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "", "node_id: 'witness'")})), kExitFailed);
   NodeStatus dead{"A:1", {}};
   dead.result.status = absl::UnavailableError("no route");
-  EXPECT_EQ(Sentence({Answer('W', ""), dead}), "Not served: no node answers (no route).");
-  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "A")})), kExitDone);
+  EXPECT_EQ(Sentence({witness, dead}), "Not served: no node answers (no route).");
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "")})), kExitDone) << "an id alone makes no witness";
 }
 
 TEST_F(VerdictTest, StartingNodesAreNotCutOff) {

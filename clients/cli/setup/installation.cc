@@ -92,7 +92,10 @@ std::string ServerSettings(const Layout& layout, const Server& self) {
   };
   add(kPortSetting, self.address.port);
   add("LAMPPOST_KV_SECRET_FILE", kSecretPath);
-  if (self.is_witness()) return text + "# A witness takes no backups.\nLAMPPOST_KV_BACKUP_DIR=\n";
+  if (self.is_witness()) {
+    add("LAMPPOST_KV_AS_WITNESS", "true");
+    return text + "# A witness takes no backups.\nLAMPPOST_KV_BACKUP_DIR=\n";
+  }
   add("LAMPPOST_KV_ACCESS_FILE", kAccessPath);
   add(kPeersSetting, PeersOf(layout));
   add("LAMPPOST_KV_CLOCK", "hybrid");

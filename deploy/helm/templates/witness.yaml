@@ -41,6 +41,7 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: LAMPPOST_KV_ID, value: witness}
+            - {name: LAMPPOST_KV_AS_WITNESS, value: "true"}
             - {name: LAMPPOST_KV_PORT, value: "8000"}
             - {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
             - {name: LAMPPOST_KV_METRICS_PORT, value: "9100"}

@@ -116,7 +116,7 @@ void PublishedData::Publish(uint64_t flushed) {
     waiting_.erase(waiting_.begin() + kUnconfirmedViewsMax - 1);
   if (latest) {
     version_vectors_.SetGcWatermark(latest->gc_watermark);
-    store_->Replace(std::move(latest->snapshot));
+    store_->Replace(latest->snapshot);
   }
   if (states) {
     readiness_ = states->first;
@@ -131,7 +131,7 @@ void PublishedData::Publish(uint64_t flushed) {
 
 void PublishedData::ShowVectors(const View& view) {
   version_vectors_.SetLists(replica_.floors(), replica_.data_state().dictionary.origins);
-  version_vectors_.SetLastWrites(view.last_writes);
+  version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot));
   version_vectors_.Publish(view.version_vector);
 }
 

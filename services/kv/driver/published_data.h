@@ -61,7 +61,7 @@ class PublishedData {
     uint64_t next_expiry_unix_ms;  // As in Output.
     NodeState state;
     Readiness readiness;
-    std::unique_ptr<StoreReader> snapshot;
+    std::shared_ptr<const StoreReader> snapshot;
     VersionVector version_vector;
     VersionVector last_writes;
     VersionVector gc_watermark;

@@ -23,8 +23,10 @@ void PublishedVersionVectors::SetLists(const SessionFloors& floors, const std::v
     now_.origins = std::make_shared<const std::vector<Origin>>(origins);
 }
 
-void PublishedVersionVectors::SetLastWrites(const VersionVector& last_writes) {
+void PublishedVersionVectors::SetLastWrites(const VersionVector& last_writes,
+                                            std::shared_ptr<const Store> data) {
   absl::MutexLock lock(&mutex_);
+  now_.data.swap(data);
   if (*now_.last_writes != last_writes) now_.last_writes = std::make_shared<const VersionVector>(last_writes);
 }
 
@@ -46,6 +48,11 @@ void PublishedVersionVectors::Publish(const VersionVector& version_vector) {
 }
 
 PublishedVersionVectors::View PublishedVersionVectors::Now() const {
+  absl::ReaderMutexLock lock(&mutex_);
+  return now_;
+}
+
+PublishedVersionVectors::ViewWithData PublishedVersionVectors::NowWithData() const {
   absl::ReaderMutexLock lock(&mutex_);
   return now_;
 }

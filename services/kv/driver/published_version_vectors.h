@@ -18,6 +18,7 @@
 #include "absl/time/time.h"
 #include "services/kv/core/store/session_floors.h"
 #include "services/kv/core/value/version_vector.h"
+#include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
@@ -38,12 +39,17 @@ class PublishedVersionVectors {
     // A recent result of Replica::ClusterWriteBound; null if unknown.
     std::shared_ptr<const VersionVector> cluster_write_bound;
   };
+  // Do not keep it for long, because the store cannot free the data of the snapshot meanwhile.
+  struct ViewWithData : View {
+    // The data after exactly the writes that `last_writes` covers. Null before the first SetLastWrites.
+    std::shared_ptr<const Store> data;
+  };
 
   // Call it before the store shows a commit.
   void SetGcWatermark(const VersionVector& gc_watermark);
   // Call these afterwards, in this order.
   void SetLists(const SessionFloors& floors, const std::vector<Origin>& origins);
-  void SetLastWrites(const VersionVector& last_writes);
+  void SetLastWrites(const VersionVector& last_writes, std::shared_ptr<const Store> data);
   void Publish(const VersionVector& version_vector);
   // Call it at any time.
   void SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound);
@@ -52,6 +58,7 @@ class PublishedVersionVectors {
   void SetListener(std::function<void()> listener) { listener_ = std::move(listener); }
 
   View Now() const;
+  ViewWithData NowWithData() const;
   // Blocks until the committed vector differs from the one with this number, until the deadline, or until
   // Close.
   View AwaitAfter(uint64_t number, absl::Time deadline) const;
@@ -62,7 +69,7 @@ class PublishedVersionVectors {
  private:
   std::function<void()> listener_;
   mutable absl::Mutex mutex_;
-  View now_ ABSL_GUARDED_BY(mutex_);
+  ViewWithData now_ ABSL_GUARDED_BY(mutex_);
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 

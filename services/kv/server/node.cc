@@ -158,6 +158,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
   response->set_cluster(facts.cluster);
   if (replica.cluster_id().is_final) response->set_cluster_id(replica.cluster_id().ToHex());
   response->set_version(facts.version);
+  response->set_is_witness(facts.is_witness);
   ToProto(replica.version_vector(), response->mutable_version_vector());
   response->set_keys(replica.data_state().keys);
   response->set_tombstones(replica.data_state().tombstones);
@@ -231,10 +232,6 @@ bool IsUnfilledReplacement(const RocksDbStorage& storage) {
   if (SetAsideStores(storage.directory()).empty()) return false;
   const absl::StatusOr<State> state = ReadState(storage);
   return !state.ok() || state->filling;
-}
-
-bool MayBeWitness(const Settings& settings) {
-  return settings.peers.empty() && !settings.failover;
 }
 
 // Whether the node has a witness's secret, or a server's certificate. Neither gives access to any node.
@@ -375,7 +372,7 @@ absl::Status Node::OpenTls() {
   }
   if (settings_.tls.empty()) return absl::OkStatus();
   using Kind = security::Identity::Kind;
-  const bool is_witness = MayBeWitness(settings_) && HasCredentialsOfWitness(settings_);
+  const bool is_witness = settings_.is_witness && HasCredentialsOfWitness(settings_);
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
       security::ServerTls::Open(settings_.tls, {is_witness ? Kind::kServer : Kind::kNode, settings_.node_id});
   if (!tls.ok()) return tls.status();
@@ -420,6 +417,7 @@ absl::Status Node::Open() {
   if (absl::Status status = OpenReplica(); !status.ok()) return status;
   facts_.version = kVersion;
   facts_.cluster = settings_.cluster;
+  facts_.is_witness = settings_.is_witness;
   facts_.durability =
       settings_.durability == Durability::kSync ? v1::DURABILITY_SYNC : v1::DURABILITY_INTERVAL;
   facts_.started_ms = MonotonicMs();
@@ -460,7 +458,7 @@ absl::Status Node::Open() {
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, raw_node_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
-  node_context_->set_may_be_witness(MayBeWitness(settings_));
+  node_context_->set_is_witness(settings_.is_witness);
   scrubber_ = std::make_unique<Scrubber>(settings_.scrub_interval_ms, storage_.get(), driver_.get());
   return absl::OkStatus();
 }

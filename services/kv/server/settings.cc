@@ -48,6 +48,7 @@ struct Flags {
   std::string cluster = "lamppost";
   std::string durability = "sync";
   bool pair = false;
+  bool as_witness = false;
   bool await_first_sync = false;
   int redis_port = -1;                // -1: not given.
   std::string redis_socket;           // Empty: not given.
@@ -83,8 +84,10 @@ void DeclarePair(CLI::App* app, Flags* flags) {
   app->add_option(
          "--witness", flags->witness,
          "Serve clients without the other node only with the consent of the lamppost-kv at URL, which "
-         "runs on a third host without --peers")
+         "runs on a third host with --as-witness")
       ->type_name("URL");
+  app->add_flag("--as-witness", flags->as_witness,
+                "Run as the witness of pairs: keep only their records, and refuse clients");
   app->add_option("--failover-timeout", flags->failover_timeout,
                   "Replace a primary or drop a replica that is silent for this long, from 1s to 30s; the "
                   "longer value of the two nodes applies; if not given, 2s")
@@ -494,7 +497,7 @@ absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) 
   if (!is_self && std::ranges::none_of(settings.peers, is_witness)) return absl::OkStatus();
   return UsageError(absl::StrCat("--witness: ", witness.HostPort(),
                                  is_self ? " is this node" : " is one of --peers",
-                                 ", but a witness is no member: use a third lamppost-kv without --peers"));
+                                 ", but a witness is no member: use a third lamppost-kv with --as-witness"));
 }
 
 // A store may know more members than --peers, or fewer. So Node checks --peers when it has opened its store.
@@ -507,6 +510,20 @@ absl::Status CheckPeersOfNewNode(const Settings& settings) {
   if (settings.witness && settings.peers.empty())
     return UsageError("--witness needs exactly two members: name the other node with --peers");
   return CheckPeersFitShape(settings.peers, settings);
+}
+
+absl::Status TakeWitnessRole(const Flags& flags, Settings* settings) {
+  settings->is_witness = flags.as_witness;
+  if (!flags.as_witness) return absl::OkStatus();
+  if (!settings->peers.empty() || settings->failover) {
+    return UsageError(
+        "--as-witness: a witness is no member and serves no clients; remove --peers, --pair, --witness and "
+        "--redis-port");
+  }
+  if (flags.durability != "sync")
+    return UsageError(
+        "--as-witness: with --durability interval, a witness could forget a decision; remove it");
+  return absl::OkStatus();
 }
 
 absl::Status TakeWitness(const Flags& flags, Settings* settings) {
@@ -589,6 +606,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   PlaceIssuedFiles(settings.data_directory, &settings);
   // The list may name this node, and the node cannot tell by which entry.
   for (const Address& peer : settings.peers) settings.tls.hosts.push_back(peer.host);
+  if (absl::Status role = TakeWitnessRole(flags, &settings); !role.ok()) return role;
   if (absl::Status witness = TakeWitness(flags, &settings); !witness.ok()) return witness;
   if (absl::Status peers = CheckPeersOfNewNode(settings); !peers.ok()) return peers;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;

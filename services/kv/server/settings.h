@@ -50,6 +50,7 @@ struct Settings : ServerSettings {
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Set in a pair, and so whenever `redis` is.
   std::optional<Address> witness;           // Only with `failover`.
+  bool is_witness = false;                  // Only without `failover` and `peers`.
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);

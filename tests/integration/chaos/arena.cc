@@ -80,6 +80,7 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
     }
     if (options.has_witness && i == options.nodes - 1) {
       location.peers.clear();
+      node.flags.push_back("--as-witness");
       // Without peers, a node listens only on loopback.
       if (!location.launcher.empty())
         node.flags.insert(node.flags.end(), {"--listen", "0.0.0.0", "--insecure"});

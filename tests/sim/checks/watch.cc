@@ -85,13 +85,27 @@ bool WatchIsComplete::Follow(NodeIndex node) {
     if (ErrorReason(begun) == "WATCH_TOO_OLD" && KeepsAllTombstones())
       Violated(absl::StrCat("node ", NodeId(node), " has collected tombstones too early: ", begun.message()));
     if (!begun.ok()) return false;  // Too old, or the data is damaged.
+    snapshot_ = data.snapshot;
   }
   const auto versions = feed_->Next();
   if (!versions.ok()) return false;
   for (const kv::KeyedVersion& version : *versions) CheckEvent(version);
   session_ = replica.floors().Shorten(feed_->reached());
+  if (facts().KeepsPromises() && feed_->IsConsistent(data.last_writes)) CheckCopy();
   if (commits_ % 2 == 0) feed_->Suspend();
   return true;
+}
+
+void WatchIsComplete::CheckCopy() {
+  Compared();
+  std::set<std::string> with_value;
+  for (const auto& [key, version] : kv::testing::Dump(*snapshot_, kv::testing::Tombstones::kIncluded)) {
+    if (!kv::IsClientKey(key) || version.IsTombstone()) continue;
+    with_value.insert(key);
+    if (view_.count(key) == 0 || view_[key] != version.timestamp)
+      Violated(absl::StrCat("a consistent copy lacks ", ToString(version.timestamp), " of ", key));
+  }
+  if (with_value != with_value_) Violated("a consistent copy has other keys than the store");
 }
 
 // A node can join or return with its own write of a key whose higher tombstone the members have collected.

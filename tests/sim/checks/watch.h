@@ -18,7 +18,8 @@ namespace lamppost::sim {
 
 // A watch moves between the nodes, even within a round. It reports no version twice, the versions of each key
 // in ascending order, and only versions that its session covers. In the end it has reported the contents of
-// every node. While tombstones are retained, it can continue at every node.
+// every node. While tombstones are retained, it can continue at every node. While a pair keeps its promises,
+// a copy that is marked as consistent equals the latest snapshot that the watch has read.
 class WatchIsComplete : public Check {
  public:
   WatchIsComplete(const Facts* facts, Findings* findings) : Check("watch", facts, findings) { Restart(); }
@@ -40,10 +41,12 @@ class WatchIsComplete : public Check {
   bool MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const;
   // Checks and records a reported version.
   void CheckEvent(const kv::KeyedVersion& version);
+  void CheckCopy();
 
   std::optional<NodeIndex> at_;  // The node that serves the watch.
   kv::VersionVector session_;    // As in the latest message to the caller.
   std::unique_ptr<kv::ChangeFeed> feed_;
+  std::shared_ptr<const kv::StoreReader> snapshot_;       // Of the latest Begin.
   std::map<std::string, Timestamp> view_;                 // The latest reported version of each key.
   std::set<std::string> with_value_;                      // Those of them that are not deleted.
   std::set<std::pair<std::string, Timestamp>> reported_;  // All reported versions.

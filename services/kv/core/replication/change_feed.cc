@@ -56,6 +56,7 @@ absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) con
 absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
                                const VersionVector& gc_watermark) {
   if (absl::Status status = CheckGcWatermark(gc_watermark); !status.ok()) return status;
+  newest_read_ = to;
   if (scan_ != nullptr) {
     scan_->ReplaceSnapshot(std::move(snapshot));
     return absl::OkStatus();

@@ -69,14 +69,23 @@ class ChangeFeed {
   bool IsBehind(const VersionVector& version_vector) const { return !version_vector.IsCoveredBy(reached_); }
   bool IsInRound() const { return scan_ != nullptr && scan_->HasSnapshot(); }
   const VersionVector& reached() const { return reached_; }
+  // Whether the reported versions add up to a state that the store has had. version_vector: as for IsBehind.
+  //
+  // Suppose that a batch has set two keys, and a later write has replaced one of them. The feed then skips a
+  // half of the batch, and the copy is wrong until the later write arrives. So the copy is right only once
+  // the feed has reported everything in the newest snapshot that it has read. That requires a store without
+  // versions beyond its version vector, such as that of a pair's primary.
+  bool IsConsistent(const VersionVector& version_vector) const {
+    return !IsBehind(version_vector) || (newest_read_ && !IsBehind(*newest_read_));
+  }
 
   // OUT_OF_RANGE (WATCH_TOO_OLD) if a deletion that the watcher has not seen has been collected. UNAVAILABLE
   // (FILLING) if the watch starts from the beginning while the node is behind its own GC watermark.
   // gc_watermark: State::key_gc_watermark as of the snapshot or later.
   absl::Status CheckGcWatermark(const VersionVector& gc_watermark) const;
 
-  // Begins a round, or continues a suspended one towards its original `to`. The snapshot must hold at least
-  // what `to` covers. gc_watermark: as above. REQUIRES: !IsInRound().
+  // Begins a round, or continues a suspended one towards its original `to`. `to`: the version vector of the
+  // snapshot. gc_watermark: as above. REQUIRES: !IsInRound().
   absl::Status Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
                      const VersionVector& gc_watermark);
   // Returns the next versions in ascending order of their counters, possibly none. The round ends with its
@@ -95,6 +104,7 @@ class ChangeFeed {
   const WatchScope scope_;
   ChangeFeedOptions options_;
   VersionVector reached_;
+  std::optional<VersionVector> newest_read_;  // The `to` of the latest Begin.
   VersionVector collected_before_;
   bool is_filling_ = false;
   std::unique_ptr<CatchUp> scan_;

@@ -92,6 +92,25 @@ TEST(ChangeFeed, ReportsEachNewVersionOnce) {
   EXPECT_EQ(Round(&feed, replica), "a3A-");
 }
 
+TEST(ChangeFeed, IsConsistentOnlyOnceItHasReportedItsNewestSnapshot) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("first", 1, kA));
+  for (const char* key : {"cert", "key"}) replica.ApplyAndCover(Write(key, 2, kA));
+  ChangeFeed feed({}, {}, {}, {}, {.events_max = 1});
+  EXPECT_FALSE(feed.IsConsistent(replica.version_vector));
+  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  while (feed.Next().value().empty()) continue;
+  EXPECT_FALSE(feed.IsConsistent(replica.version_vector));
+
+  feed.Suspend();
+  replica.ApplyAndCover(Write("key", 3, kA));
+  EXPECT_EQ(Round(&feed, replica), "cert2A");
+  EXPECT_FALSE(feed.IsConsistent(replica.version_vector)) << "the round has ended with half of a batch";
+  EXPECT_EQ(Round(&feed, replica), "key3A");
+  replica.ApplyAndCover(Write("later", 4, kA));
+  EXPECT_TRUE(feed.IsConsistent(replica.version_vector)) << "a busy store must not prevent the mark";
+}
+
 TEST(ChangeFeed, ContinuesFromAGivenSession) {
   WatchedReplica replica;
   replica.ApplyAndCover(Write("a", 1, kA));

@@ -87,7 +87,7 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
     if (const auto* change = operation.As<action::ChangeCollection>()) return !change->adds;
     if (const auto* expire = operation.As<action::Expire>())
       return !expire->expiry.to.IsNever() && expire->expiry.to.UnixMs(unix_ms) <= unix_ms;
-    return operation.Is<action::Delete, action::RemoveExpired>() ||
+    return operation.Is<action::Delete, action::Check, action::RemoveExpired>() ||
            absl::StartsWith(operation.key, kMemberKeyPrefix);
   };
   return !proposal.resolution_request &&

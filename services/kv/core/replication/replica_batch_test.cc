@@ -28,6 +28,29 @@ TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
   EXPECT_TRUE(recorder_.last_reply.ok());
 }
 
+TEST_F(ReplicaTest, ACheckOfAValueHoldsOnlyForALiveStringWithTheseBytes) {
+  const auto run = [&](Operation operation) {
+    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {operation}, ""}); });
+    return recorder_.last_reply;
+  };
+  const auto holds = [&](const char* bytes) {
+    Operation check("k", action::Check());
+    check.condition = {.kind = WriteCondition::Kind::kValue, .bytes = bytes};
+    const absl::StatusOr<WriteResult> result = run(check);
+    EXPECT_TRUE(result.ok() ? result->version.counter == 0
+                            : ErrorReason(result.status()) == "CONDITION_FAILED");
+    return result.ok();
+  };
+  EXPECT_FALSE(holds(""));
+  ASSERT_TRUE(run({"k", action::Increment{7, ExpiryChange{Expiry::After(1000)}}}).ok());
+  EXPECT_TRUE(holds("7"));
+  EXPECT_FALSE(holds("07"));
+  cluster_.Advance(1000);
+  EXPECT_FALSE(holds("7"));
+  ASSERT_TRUE(run({"k", action::ChangeFields{{Value::Kind::kSet, {{"member", Value()}}}}}).ok());
+  EXPECT_FALSE(holds("")) << "the header of a collection has no bytes";
+}
+
 TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
   const auto put = [&](testing::NodeIndex node, const char* key, const char* text, uint64_t ttl_ms = 0) {
     cluster_.Run(node, [&](Replica* replica) {

@@ -137,7 +137,7 @@ absl::Status Writer::ExpandMaps(std::vector<Operation>* operations, WriteResult*
 // | operation                                            | step                                |
 // | the result of a merge                                | a version with the given amendments |
 // | Put, Delete, or removal of an expired system record  | a new base                          |
-// | Expire without a value, or with a kept expiry        | nothing                             |
+// | Check; Expire without a value, or with a kept expiry | nothing                             |
 // | Expire with a time that has passed                   | a new base: a tombstone             |
 // | any other                                            | an amendment of the present version |
 absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
@@ -167,6 +167,7 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
   }
   const Version* const visible = *FindVisible(operation.key);  // It has just been read.
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
+  if (operation.Is<action::Check>()) return std::nullopt;
   if (operation.Is<action::Put, action::Delete>()) return step;
   step.has_value = visible != nullptr;
   if (const auto* expire = operation.As<action::Expire>()) {

@@ -82,9 +82,12 @@ void PutEffect(const Operation& operation, std::string* effect) {
   PutString(operation.key, effect);
   if (const auto* change = operation.As<action::ChangeFields>()) PutEffect(change->map, effect);
   if (operation.Is<action::Expire>()) effect->push_back('e');
+  if (operation.Is<action::Check>()) effect->push_back('c');
   if (if_no_expiry) effect->push_back('n');
-  if (const auto& [kind, version] = operation.condition; kind != WriteCondition::Kind::kNone)
+  const auto& [kind, version, bytes] = operation.condition;
+  if (kind != WriteCondition::Kind::kNone)
     absl::StrAppend(effect, "?", static_cast<int>(kind), ToString(version), ";");
+  if (kind == WriteCondition::Kind::kValue) PutString(bytes, effect);
   const auto* put = operation.As<action::Put>();
   const auto* increment = operation.As<action::Increment>();
   PutEffect(put ? &put->value : nullptr, increment ? std::make_optional(increment->delta) : std::nullopt,

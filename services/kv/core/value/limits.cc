@@ -142,10 +142,10 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
   for (const Operation& operation : operations) {
     if (absl::Status status = CheckKey(operation.key); !status.ok()) return status;
     if (!keys.insert(operation.key).second) {
-      return InvalidInput(reasons::kKeyRepeated, "a batch can write a key only once");
+      return InvalidInput(reasons::kKeyRepeated, "a batch can write or check a key only once");
     }
     if (absl::Status status = CheckContentOf(operation, limits.value_bytes_max); !status.ok()) return status;
-    bytes += operation.key.size() + ContentBytesOf(operation);
+    bytes += operation.key.size() + ContentBytesOf(operation) + operation.condition.bytes.size();
   }
   if (count > 1 && bytes > limits.batch_bytes_max) {
     return InvalidInput(

@@ -23,6 +23,11 @@ Action PutOrDelete(std::optional<Value> value, Expiry expiry) {
   return action::Put{*std::move(value), expiry};
 }
 
+bool Operation::RevealsValue() const {
+  const auto* expire = As<action::Expire>();
+  return condition.kind == WriteCondition::Kind::kValue || (expire != nullptr && expire->returns_value);
+}
+
 std::optional<ExpiryChange> Operation::RequestedExpiry() const {
   if (const auto* put = As<action::Put>()) return ExpiryChange{put->expiry};
   if (const auto* increment = As<action::Increment>()) return increment->expiry;
@@ -39,11 +44,15 @@ absl::Status CheckCondition(const Operation& operation, const Version* visible) 
                   absl::StrCat("the condition does not hold: key ", Printable(operation.key), " ", why)),
         "key", operation.key);
   };
-  const auto& [kind, wanted] = operation.condition;
+  const auto& [kind, wanted, bytes] = operation.condition;
   if (kind == WriteCondition::Kind::kNone) return absl::OkStatus();
   if (kind == WriteCondition::Kind::kAbsent) return visible == nullptr ? absl::OkStatus() : failed("exists");
   if (visible == nullptr) return failed("does not exist");
   if (kind == WriteCondition::Kind::kPresent) return absl::OkStatus();
+  if (kind == WriteCondition::Kind::kValue) {
+    const bool is_equal = !IsCollection(visible->value->kind) && visible->value->bytes == bytes;
+    return is_equal ? absl::OkStatus() : failed("has another value");
+  }
   Timestamp present = visible->timestamp;
   constexpr uint64_t kRandomHalf = 0xFFFFFFFF;
   if ((wanted.origin.incarnation & kRandomHalf) == 0) present.origin.incarnation &= ~kRandomHalf;

@@ -20,10 +20,11 @@ namespace lamppost::kv {
 
 // What a key must be at the answering node for an operation to apply. An expired value counts as absent.
 struct WriteCondition {
-  enum class Kind : uint8_t { kNone, kAbsent, kPresent, kVersion };
+  enum class Kind : uint8_t { kNone, kAbsent, kPresent, kVersion, kValue };
   Kind kind = Kind::kNone;
   // For kVersion. If the random half of its incarnation is 0, as in "17@A.1", that half is not compared.
   Timestamp version = {};
+  std::string bytes = {};  // For kValue: the key's text or data.
 };
 
 // When a value expires. The default is never, and so is a ttl or a time of 0.
@@ -115,6 +116,9 @@ struct Expire {
   bool returns_value = false;  // See WriteResult::value.
 };
 
+// Writes nothing. Only the operation's condition counts.
+struct Check {};
+
 // The writes that a node makes by itself.
 struct RemoveExpired {
   bool is_eviction = false;  // The value need not have expired.
@@ -130,7 +134,7 @@ struct StoreMerge {
 }  // namespace action
 
 using Action = std::variant<action::Delete, action::Put, action::Increment, action::ChangeFields,
-                            action::ChangeCollection, action::IncrementElement, action::Expire,
+                            action::ChangeCollection, action::IncrementElement, action::Expire, action::Check,
                             action::RemoveExpired, action::StoreMerge>;
 
 // Returns a Put of the value, or a Delete if there is none.
@@ -156,6 +160,8 @@ struct Operation {
   bool ReadsKey() const {
     return AmendsContent() || Is<action::Expire>() || condition.kind != WriteCondition::Kind::kNone;
   }
+  // Whether the outcome tells the client something about the key's value.
+  bool RevealsValue() const;
   // Returns the expiry that a client's operation asks for, if any. A Put always replaces the expiry.
   std::optional<ExpiryChange> RequestedExpiry() const;
 

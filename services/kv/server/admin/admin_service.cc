@@ -141,7 +141,10 @@ grpc::ServerUnaryReactor* AdminServiceImpl::HandOver(Context* context, const Byt
 grpc::ServerUnaryReactor* AdminServiceImpl::Rescue(Context* context, const Bytes* in, Bytes* out) {
   return BeginCall<v1::RescueRequest, v1::RescueResponse>(
       node_context_, context, in, out, Right::kAdmin,
-      [this](std::unique_ptr<RescueCall> call) { MergeRescued(node_context_->driver(), std::move(call)); },
+      [this](std::unique_ptr<RescueCall> call) {
+        if (node_context_->is_witness()) return RescueCall::Fail(std::move(call), NodeIsWitness());
+        MergeRescued(node_context_->driver(), std::move(call));
+      },
       CounterOfRescue);
 }
 

@@ -115,6 +115,11 @@ absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
 }
 
 absl::Status CheckShape(const NodeIdentity& found, Shape own) {
+  if (found.is_witness) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+                     absl::StrCat("cannot add ", found.node_id,
+                                  ": it is a witness, which is no member; name it in --witness instead"));
+  }
   if (found.shape.value_or(own) == own) return absl::OkStatus();
   return MakeError(
       absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
@@ -181,7 +186,8 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
                                  probe->response.cluster_id(), HasDataOfOthers(probe->response),
-                                 probe->response.has_pair() ? Shape::kPair : Shape::kCluster});
+                                 probe->response.has_pair() ? Shape::kPair : Shape::kCluster,
+                                 probe->response.is_witness()});
       });
 }
 
@@ -227,7 +233,9 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
   const std::string wanted_id = call->request().node_id();
   const absl::StatusOr<Address> address = ParseAddress(call->request().address());
   absl::Status status;
-  if (!address.ok()) {
+  if (node_context_->is_witness()) {
+    status = NodeIsWitness();
+  } else if (!address.ok()) {
     status = InvalidInput(reasons::kAddressInvalid, address.status().message());
   } else if (!wanted_id.empty()) {
     status = CheckNodeId(wanted_id);

@@ -26,6 +26,7 @@ struct NodeIdentity {
   std::string cluster_id;           // As in StatusResponse.
   bool has_data_of_others = false;  // It holds keys that other nodes may have written.
   std::optional<Shape> shape = {};  // Unset if the node has not answered.
+  bool is_witness = false;
 };
 
 // Returns a channel for one call to another node. credentials: null for plain text.

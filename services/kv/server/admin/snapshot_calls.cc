@@ -258,6 +258,7 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* SnapshotCalls::Start(grpc::CallbackS
                                                                  const grpc::ByteBuffer* request) {
   SnapshotStream* stream = nullptr;
   absl::Status refusal = node_context_->Authorize(*context, security::Right::kAdmin);
+  if (refusal.ok() && node_context_->is_witness()) refusal = NodeIsWitness();
   if (refusal.ok()) {
     absl::MutexLock lock(&mutex_);
     if (draining_) {

@@ -14,6 +14,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/calls/witness_record.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
 #include "services/server/stream.h"
@@ -34,6 +35,16 @@ class BulkStream::Waiter : public WriteWaiter {
   const std::shared_ptr<BulkStream> stream_;
   const uint64_t number_;
 };
+
+namespace {
+
+bool ComparesValue(const v1::WriteOperation& operation) {
+  const auto any_compares = [](const auto&... kinds) { return (kinds.condition().has_value() || ...); };
+  return any_compares(operation.put(), operation.delete_(), operation.increment(), operation.expire(),
+                      operation.update_map(), operation.update_set(), operation.load(), operation.check());
+}
+
+}  // namespace
 
 std::shared_ptr<BulkStream> BulkStream::Make(const Limits& limits, NodeContext* node_context,
                                              BulkBudget* budget, grpc::CallbackServerContext* context,
@@ -65,6 +76,9 @@ void BulkStream::OnReadDone(bool ok) {
   if (absl::Status denied = authorizer_.Check(); !denied.ok()) return EndWith(denied);
   if (absl::Status status = ParseMessage(in_, &request_); !status.ok()) return EndWith(status);
   in_.Clear();
+  if (std::ranges::any_of(request_.operations(), ComparesValue)) {
+    if (absl::Status denied = read_authorizer_.Check(); !denied.ok()) return EndWith(denied);
+  }
   node_context_->Admit(
       {v1::BulkWriteRequest::descriptor(), HighestCounter()(request_)}, [self](uint64_t) { self->AddSlot(); },
       [self](const absl::Status& status) { self->EndWith(status); });
@@ -271,6 +285,8 @@ using Reactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
 Reactor* BulkService::BulkWrite(grpc::CallbackServerContext* context) {
   if (absl::Status denied = node_context_->Authorize(*context, security::Right::kWrite); !denied.ok())
     return new RefusedStream<Reactor>(node_context_->Failure(context, denied));
+  if (node_context_->is_witness())
+    return new RefusedStream<Reactor>(node_context_->Failure(context, NodeIsWitness()));
   if (!budget_.Enter()) {
     return new RefusedStream<Reactor>(node_context_->Failure(
         context, MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kBulkWritesExhausted,

@@ -120,7 +120,8 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
         on_done_(std::move(on_done)),
         deadline_(absl::FromChrono(context->deadline())),
         is_repeated_(IsRepeated(*context)),
-        authorizer_(node_context->AuthorizerFor(context, security::Right::kWrite)) {}
+        authorizer_(node_context->AuthorizerFor(context, security::Right::kWrite)),
+        read_authorizer_(node_context->AuthorizerFor(context, security::Right::kRead)) {}
 
   // Creates a slot for the batch that was read.
   void AddSlot();
@@ -144,11 +145,13 @@ class BulkStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBu
   const absl::Time deadline_;
   const bool is_repeated_;
   const std::shared_ptr<Pipeline> pipeline_ = std::make_shared<Pipeline>();
-  security::StreamAuthorizer authorizer_;  // Only used when a read has ended.
-  std::shared_ptr<BulkStream> self_;       // Set until gRPC has finished the call.
-  grpc::ByteBuffer in_;                    // The message of the read in progress.
-  grpc::ByteBuffer out_;                   // The message of the write in progress.
-  v1::BulkWriteRequest request_;           // The latest batch that was read.
+  // These two are only used when a read has ended. The second one is for batches that compare a value.
+  security::StreamAuthorizer authorizer_;
+  security::StreamAuthorizer read_authorizer_;
+  std::shared_ptr<BulkStream> self_;  // Set until gRPC has finished the call.
+  grpc::ByteBuffer in_;               // The message of the read in progress.
+  grpc::ByteBuffer out_;              // The message of the write in progress.
+  v1::BulkWriteRequest request_;      // The latest batch that was read.
   std::optional<uint64_t> last_sequence_;
   RouteVersion route_version_;
 

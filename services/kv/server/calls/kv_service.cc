@@ -90,8 +90,8 @@ absl::StatusOr<std::optional<RecordView>> FindRecord(const StoreReader& store, c
 Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerContext& context,
                  const grpc::ByteBuffer& in) {
   constexpr size_t kWitnessWriteBytesMax = 1024;
-  if (node_context.gate() == nullptr || !node_context.may_be_witness() ||
-      in.Length() > kWitnessWriteBytesMax || !node_context.gate()->IsNode(context))
+  if (node_context.gate() == nullptr || !node_context.is_witness() || in.Length() > kWitnessWriteBytesMax ||
+      !node_context.gate()->IsNode(context))
     return Right::kWrite;
   v1::PutRequest request;
   return ParseMessage(in, &request).ok() && IsWitnessWrite(request) ? Right::kRead : Right::kWrite;
@@ -108,7 +108,7 @@ KvServiceImpl::KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeC
                                                     : node_context->driver()->data().clock()),
       status_(std::move(status)),
       bulks_(limits, node_context, bulk_limits),
-      watches_(node_context, store, &reads_),
+      watches_(node_context, &reads_),
       scans_("scans", kQueuedScansMax, /*threads=*/1),
       reads_("reads", kQueuedCallsMax, ReadThreads()),
       statuses_("calls of Status", kQueuedCallsMax, /*threads=*/2) {}

@@ -146,8 +146,8 @@ template <typename Request>
 absl::Status CheckReads(const NodeContext& node_context, const Request& request) {
   constexpr bool kInspectsNode =
       std::is_same_v<Request, v1::ExplainRequest> || std::is_same_v<Request, v1::ListConflictsRequest>;
-  const absl::Status status =
-      kInspectsNode ? absl::OkStatus() : node_context.CheckPrimary(NeedOf(request)).status();
+  absl::Status status = node_context.CheckRole(request);
+  if (status.ok() && !kInspectsNode) status = node_context.CheckPrimary(NeedOf(request)).status();
   return status.ok() ? node_context.CheckReadable(NeedOf(request)) : status;
 }
 
@@ -320,12 +320,12 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
   };
   const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
     constexpr size_t kWaitingBytesMax = 16 << 10;
+    if (absl::Status status = node_context->CheckRole(call->request()); !status.ok())
+      return Call::Fail(std::move(call), status);
     absl::StatusOr<Proposal> proposal =
         ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()), IsRepeated(*context));
     if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
-    const action::Expire* expire =
-        proposal->operations.empty() ? nullptr : proposal->operations.front().As<action::Expire>();
-    if (expire != nullptr && expire->returns_value) {
+    if (std::ranges::any_of(proposal->operations, &Operation::RevealsValue)) {
       const absl::Status status = node_context->Authorize(*context, security::Right::kRead);
       if (!status.ok()) return Call::Fail(std::move(call), status);
     }

@@ -259,7 +259,7 @@ TEST_F(ScanTest, SessionCoversReadVersionsUnlessPartiallySynced) {
   ASSERT_EQ(response.session().version_vector_size(), 1);
   EXPECT_EQ(response.session().version_vector(0).counter(), 1u)
       << "a commit that is not published yet covers the version";
-  published_.SetLastWrites({{a, 2}});  // Counter 3 is not a write.
+  published_.SetLastWrites({{a, 2}}, nullptr);  // Counter 3 is not a write.
   published_.Publish({{a, 3}});
   response.Clear();
   ASSERT_TRUE(Page(v1::ScanRequest(), &response).ok());

@@ -20,6 +20,7 @@
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/calls/session_gate.h"
+#include "services/kv/server/calls/witness_record.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
 #include "services/storage/storage.h"
@@ -63,9 +64,14 @@ class NodeContext : public CallContext {
   absl::Status CheckWritableAfter(const VersionVector& session) const;
   // Optional. Set it before the driver starts.
   void set_ingress(Ingress* ingress) { ingress_ = ingress; }
-  // Whether the nodes of other clusters may write their witness records here. Set it before the first call.
-  void set_may_be_witness(bool may_be_witness) { may_be_witness_ = may_be_witness; }
-  bool may_be_witness() const { return may_be_witness_; }
+  // Whether the node runs with --as-witness. Set it before the first call.
+  void set_is_witness(bool is_witness) { is_witness_ = is_witness; }
+  bool is_witness() const { return is_witness_; }
+  // UNAVAILABLE (NODE_IS_WITNESS) if this node is a witness, and does not serve the request.
+  template <typename Request>
+  absl::Status CheckRole(const Request& request) const {
+    return !is_witness_ || WitnessServes(request) ? absl::OkStatus() : NodeIsWitness();
+  }
   // Whether the replica receives the message. Driver thread only.
   template <typename Message>
   bool Admits(const Message& message) {
@@ -80,7 +86,7 @@ class NodeContext : public CallContext {
   SessionGate sessions_;
   const std::unique_ptr<Proxy> proxy_;
   Ingress* ingress_ = nullptr;
-  bool may_be_witness_ = false;
+  bool is_witness_ = false;
 };
 
 // A call that waits for the driver. Shared, because tasks are copied. If a stopping driver drops the task,

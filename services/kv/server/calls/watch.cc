@@ -202,10 +202,8 @@ ChangeFeedOptions FeedOptionsFor(const WatchSpec& spec, ChangeFeedOptions option
 
 }  // namespace
 
-WatchPump::WatchPump(const Store* store, const PublishedVersionVectors* version_vector,
-                     WatchPumpOptions options)
-    : store_(store),
-      version_vector_(version_vector),
+WatchPump::WatchPump(const PublishedVersionVectors* version_vector, WatchPumpOptions options)
+    : version_vector_(version_vector),
       options_(options),
       shared_feed_(options.feed),
       thread_([this] { Run(); }) {}
@@ -245,7 +243,7 @@ void WatchPump::AddNewWatches() {
   }
   has_watches_.store(!watches_.empty() || !taken.empty(), std::memory_order_relaxed);
   // A watch with an empty session does not need tombstones that are already collected.
-  const View view = version_vector_->Now();
+  const View view = version_vector_->NowWithData();
   if (watches_.empty()) shared_feed_.Reset(*view.last_writes);
   for (auto& [spec, stream] : taken) {
     ++last_id_;
@@ -277,18 +275,16 @@ void WatchPump::ResetSharedFeed(const View& view) {
 }
 
 void WatchPump::BeginSharedRound(const View& view) {
-  std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
-  // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
-  const std::shared_ptr<const VersionVector> gc_watermark = version_vector_->Now().gc_watermark;
   for (auto& [id, watch] : watches_) {
     if (watch.feed == nullptr || watch.feed->IsInRound()) continue;
     const VersionVector& reached = watch.feed->reached();
-    if (!shared_feed_.Admits(reached) || !gc_watermark->IsCoveredBy(reached)) continue;
+    if (!shared_feed_.Admits(reached) || !view.gc_watermark->IsCoveredBy(reached)) continue;
     shared_feed_.Join(id, watch.spec.scope, reached,
                       watch.spec.content == WatchSpec::Content::kKeysAndValues);
     watch.feed = nullptr;
   }
-  if (!shared_feed_.Begin(std::move(snapshot), *view.last_writes, *gc_watermark)) ResetSharedFeed(view);
+  if (!shared_feed_.Begin(view.data->Snapshot(), *view.last_writes, *view.gc_watermark))
+    ResetSharedFeed(view);
 }
 
 WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
@@ -320,9 +316,22 @@ void WatchPump::Send(Watch* watch, std::vector<KeyedVersion> versions, const Vie
   if (absl::Status status = CheckSource(watch->spec); !status.ok()) return watch->stream->End(status);
   std::erase_if(versions, [&](const KeyedVersion& entry) { return watch->emptied.IsRepetition(entry); });
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
-  watch->stream->Send(WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content));
+  v1::WatchResponse message = WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content);
+  watch->is_marked = MayMark(*watch, view) || (watch->is_marked && versions.empty());
+  message.set_consistent(watch->is_marked);
+  watch->stream->Send(std::move(message));
   watch->message_sent_ms = now_ms;
   watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
+}
+
+// A shared round reads a single snapshot, and a watch joins only at the beginning of a round.
+bool WatchPump::MayMark(const Watch& watch, const View& view) const {
+  if (!watch.spec.marks_consistency) return false;
+  return watch.feed ? watch.feed->IsConsistent(*view.last_writes) : !shared_feed_.IsInRound();
+}
+
+bool WatchPump::IsMessageDue(const Watch& watch, const View& view, uint64_t now_ms) const {
+  return now_ms >= watch.message_due_ms || (!watch.is_marked && MayMark(watch, view));
 }
 
 // A watch that the shared feed admits waits for the next shared round.
@@ -332,11 +341,8 @@ bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
 }
 
 absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_ms) {
-  std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
   watch->round_began_ms = now_ms;
-  // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
-  const View later = version_vector_->Now();
-  return watch->feed->Begin(std::move(snapshot), *view.last_writes, *later.gc_watermark);
+  return watch->feed->Begin(view.data->Snapshot(), *view.last_writes, *view.gc_watermark);
 }
 
 // Handles a watch whose caller has not read the previous message or has disconnected.
@@ -369,7 +375,7 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_m
   if (!end.ok()) watch->stream->End(end);
   if (!watch->stream->IsReady()) return ServeUnready(watch, now_ms);
   if (watch->feed == nullptr) {
-    if (now_ms >= watch->message_due_ms) Send(watch, {}, view, now_ms);
+    if (IsMessageDue(*watch, view, now_ms)) Send(watch, {}, view, now_ms);
     return Visit::kIdle;
   }
   ChangeFeed& feed = *watch->feed;
@@ -387,7 +393,7 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_m
     watch->stream->End(versions.status());
     return ServeUnready(watch, now_ms);
   }
-  if (versions->empty() && now_ms < watch->message_due_ms) return visit;
+  if (versions->empty() && !IsMessageDue(*watch, view, now_ms)) return visit;
   Send(watch, *std::move(versions), view, now_ms);
   return Visit::kWorked;
 }
@@ -399,7 +405,7 @@ uint64_t WatchPump::DueMs(const Watch& watch, const View& view, uint64_t now_ms)
 }
 
 WatchPump::Visit WatchPump::ServeAll() {
-  const View view = version_vector_->Now();
+  const View view = version_vector_->NowWithData();
   const uint64_t now_ms = MonotonicMs();
   Visit all = ServeFollowers(view, now_ms);
   due_ms_ =
@@ -491,6 +497,7 @@ void WatchService::Admit(const grpc::ByteBuffer& bytes, absl::Time deadline,
   v1::WatchRequest request;
   absl::Status status = ParseMessage(bytes, &request);
   if (status.ok()) status = AuthorizeScope(request, stream.get());
+  if (status.ok()) status = node_context_->CheckRole(request);
   if (!status.ok()) return stream->End(status);
   const absl::StatusOr<WatchSpec> spec = ReadWatch(request);
   const auto begin = [this, stream, deadline, spec] {
@@ -512,6 +519,7 @@ void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<Wa
   const absl::StatusOr<RouteVersion> route_version = node_context_->CheckPrimary(Need::kValues);
   if (!route_version.ok()) return stream->End(route_version.status());
   if (!*route_version) return AwaitSession(std::move(spec), deadline, std::move(stream));
+  spec.marks_consistency = true;
   spec.check_source = [route = &node_context_->driver()->route(), version = **route_version] {
     return route->version() == version ? absl::OkStatus() : NoPrimary("is no longer the primary");
   };

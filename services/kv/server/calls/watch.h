@@ -30,7 +30,6 @@
 #include "services/kv/server/calls/shared_feed.h"
 #include "services/server/call_context.h"
 #include "services/server/stream.h"
-#include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
@@ -104,6 +103,7 @@ struct WatchSpec {
   std::optional<VersionVector> from;  // The session. Unset: only new changes are reported.
   uint64_t progress_interval_ms = kProgressIntervalDefaultMs;
   Content content = Content::kKeysAndValues;
+  bool marks_consistency = false;  // See WatchResponse.consistent.
   // If set, the watch ends once it returns an error. The pump calls it after reading each message's data.
   std::function<absl::Status()> check_source = nullptr;
 };
@@ -157,8 +157,8 @@ struct WatchPumpOptions {
 // Thread-safe.
 class WatchPump {
  public:
-  // All must outlive the pump.
-  WatchPump(const Store* store, const PublishedVersionVectors* version_vector, WatchPumpOptions options = {});
+  // version_vector must outlive the pump.
+  explicit WatchPump(const PublishedVersionVectors* version_vector, WatchPumpOptions options = {});
   // Drains, and waits until all watches have ended.
   ~WatchPump();
   WatchPump(const WatchPump&) = delete;
@@ -175,7 +175,7 @@ class WatchPump {
   void Drain();
 
  private:
-  using View = PublishedVersionVectors::View;
+  using View = PublishedVersionVectors::ViewWithData;
 
   struct Watch {
     SharedFeed::FollowerId id = 0;
@@ -183,6 +183,7 @@ class WatchPump {
     std::shared_ptr<WatchStream> stream;
     std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
     EmptiedKeys emptied;
+    bool is_marked = false;  // The latest message was marked as consistent.
     uint64_t round_began_ms = 0;
     uint64_t round_due_ms = 0;
     uint64_t message_sent_ms = 0;
@@ -210,13 +211,16 @@ class WatchPump {
   absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
   absl::StatusOr<std::vector<KeyedVersion>> NextOf(ChangeFeed* feed);
   void Send(Watch* watch, std::vector<KeyedVersion> versions, const View& view, uint64_t now_ms);
+  // Whether a message that is sent now leaves the caller with a consistent copy, and may say so.
+  bool MayMark(const Watch& watch, const View& view) const;
+  // Whether the watch needs a message even if there are no events.
+  bool IsMessageDue(const Watch& watch, const View& view, uint64_t now_ms) const;
   // Whether the watch needs a new round of its own.
   bool IsBehind(const Watch& watch, const View& view) const;
   // Returns when to visit the watch next unless the pump is woken earlier.
   uint64_t DueMs(const Watch& watch, const View& view, uint64_t now_ms) const;
   void AwaitWork();
 
-  const Store* const store_;
   const PublishedVersionVectors* const version_vector_;
   const WatchPumpOptions options_;
   std::atomic<bool> has_watches_{false};
@@ -244,8 +248,8 @@ class WatchService {
   static constexpr size_t kWatchesMax = 1000;
 
   // All must outlive the calls of the service. queue: parses large requests.
-  WatchService(NodeContext* node_context, const Store* store, CallQueue* queue)
-      : node_context_(node_context), queue_(queue), pump_(store, node_context->driver()->published()) {}
+  WatchService(NodeContext* node_context, CallQueue* queue)
+      : node_context_(node_context), queue_(queue), pump_(node_context->driver()->published()) {}
 
   // Starts a watch. Beyond kWatchesMax: RESOURCE_EXHAUSTED (WATCHES_EXHAUSTED).
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,

@@ -146,13 +146,13 @@ class WatchFloorTest : public testing::PartsTest {
     const Operation record = floors.NewRecord(testing::kA, {{testing::kB, 1}});
     floors.OnRecord(record.key, {{3, testing::kA}, testing::ValuePutBy(record), {}, {}});
     published_.SetLists(floors, store_.state().dictionary.origins);
-    published_.SetLastWrites(store_.state().version_vector);
+    published_.SetLastWrites(store_.state().version_vector, {std::shared_ptr<void>(), store_.storage()});
     published_.Publish(store_.state().version_vector);
   }
 
   // Returns the keys that a watch from the session reports, up to "after". Sets reached_.
   std::vector<std::string> KeysAfter(const VersionVector& session) {
-    WatchPump pump(store_.storage(), &published_);
+    WatchPump pump(&published_);
     PumpService service(node_.clock(), &pump);
     const std::unique_ptr<grpc::Server> server =
         grpc::ServerBuilder().RegisterService(&service).BuildAndStart();

@@ -4,7 +4,11 @@
 #include <cstddef>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -19,6 +23,26 @@ bool IsWitnessWrite(const v1::PutRequest& request) {
   absl::string_view cluster = request.key();
   return absl::ConsumePrefix(&cluster, kWitnessKeyPrefix) && CheckCluster(cluster).ok() &&
          IsWitnessRecord(request.value()) && request.has_condition();
+}
+
+bool WitnessServes(const v1::GetRequest& request) {
+  return absl::StartsWith(request.key(), kWitnessKeyPrefix);
+}
+
+bool WitnessServes(const v1::ScanRequest& request) {
+  return absl::StartsWith(request.prefix(), kWitnessKeyPrefix);
+}
+
+bool WitnessServes(const v1::WatchRequest& request) {
+  return absl::StartsWith(request.key().empty() ? request.prefix() : request.key(), kWitnessKeyPrefix);
+}
+
+absl::Status NodeIsWitness() {
+  return MakeError(
+      absl::StatusCode::kUnavailable, reasons::kNodeIsWitness,
+      absl::StrCat("this address is a witness, which serves no clients; use only the addresses of "
+                   "the pair's two nodes. To see the witness's records, scan ",
+                   kWitnessKeyPrefix));
 }
 
 }  // namespace lamppost::kv

@@ -230,9 +230,14 @@ absl::StatusOr<Operation> WithCondition(Action action, const Message& message) {
     operation.condition = {Kind::kVersion, FromProto(condition.version())};
   } else if (condition.has_exists()) {
     operation.condition.kind = condition.exists() ? Kind::kPresent : Kind::kAbsent;
+  } else if (const v1::Value& value = condition.value(); value.has_text() || value.has_data()) {
+    operation.condition = {.kind = Kind::kValue, .bytes = value.has_text() ? value.text() : value.data()};
+  } else if (condition.has_value()) {
+    return InvalidInput(reasons::kConditionInvalid,
+                        "a condition compares only text or data; for a collection, use its version");
   } else {
     return InvalidInput(reasons::kConditionInvalid,
-                        "the condition is empty: set exists or version, or omit the condition");
+                        "the condition is empty: set exists, version or value, or omit the condition");
   }
   return operation;
 }
@@ -347,6 +352,12 @@ absl::StatusOr<Operation> LoadOf(const v1::LoadOperation& load) {
   return WithCondition(action::Put{DigestOf(load), *expiry}, load);
 }
 
+absl::StatusOr<Operation> CheckOf(const v1::CheckOperation& check) {
+  if (!check.has_condition())
+    return InvalidInput(reasons::kConditionInvalid, "a check has no condition: set exists, version or value");
+  return WithCondition(action::Check(), check);
+}
+
 absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_put()) return PutOf(operation.put());
   if (operation.has_increment()) return IncrementOf(operation.increment());
@@ -355,8 +366,10 @@ absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_update_map()) return MapUpdateOf(operation.update_map());
   if (operation.has_update_set()) return SetUpdateOf(operation.update_set());
   if (operation.has_load()) return LoadOf(operation.load());
-  return InvalidInput(reasons::kOperationMissing,
-                      "each operation needs put, delete, increment, expire, update_map, update_set or load");
+  if (operation.has_check()) return CheckOf(operation.check());
+  return InvalidInput(
+      reasons::kOperationMissing,
+      "each operation needs put, delete, increment, expire, update_map, update_set, load or check");
 }
 
 template <typename Request>

@@ -33,7 +33,7 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   if (absl::IsUnauthenticated(error) || absl::IsPermissionDenied(error)) {
     return Unfit(absl::StrCat(
         "denies access to this node (", reason,
-        "); give it the output of 'lamppost secret witness' or the nodes' authority, and no --peers"));
+        "); give it the output of 'lamppost secret witness' or the nodes' authority, and --as-witness"));
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
   if (absl::StrContains(error.message(), reasons::kCertificateOfAnother)) {
@@ -90,12 +90,10 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
     if (std::ranges::count(caller.peer_ids, status.node_id()) > 0)
       return Unfit("is a member of this cluster, or has the --id of one; use a third lamppost-kv");
   }
+  if (!status.is_witness())
+    return Unfit("runs without --as-witness, so it would serve clients; use a lamppost-kv with that option");
   if (!status.peers().empty())
-    return Unfit("has peers, so it could let both nodes serve; use a lamppost-kv without --peers");
-  if (status.has_pair())
-    return Unfit("belongs to a pair; use a lamppost-kv without --pair, --witness and --redis-port");
-  if (status.durability() != v1::DURABILITY_SYNC)
-    return Unfit("runs with --durability interval, so it could forget a decision; restart it with sync");
+    return Unfit("has the members of a cluster in its store; restart it with an empty data directory");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
     return Unfit("rejects writes, because its disk is full; free some space there");
   if (status.write_refusal() != v1::WRITE_REFUSAL_UNSPECIFIED || !status.damage().empty())
@@ -188,8 +186,10 @@ class WitnessLink::Call {
     if (!get_.result.ok()) return get_.result;
     answer->incarnation = status_.response.incarnation();
     if (!get_.response.found()) return absl::OkStatus();
-    if (!IsWitnessRecord(get_.response.value()))
-      return Unfit(absl::StrCat("has a foreign value in the key ", get_.request.key(), "; delete that key"));
+    if (!IsWitnessRecord(get_.response.value())) {
+      return Unfit(absl::StrCat("has a foreign value in the key ", get_.request.key(),
+                                "; restart it with an empty data directory"));
+    }
     answer->version = lamppost::FromProto(get_.response.version());
     answer->record = get_.response.value().text();
     return absl::OkStatus();

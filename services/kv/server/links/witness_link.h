@@ -1,4 +1,4 @@
-// Carries the calls of core/failover/witness.h to the witness, which is an ordinary lamppost-kv.
+// Carries the calls of core/failover/witness.h to the witness, a lamppost-kv with --as-witness.
 //
 // A write is a conditional Put. A read is a Get and a Status, and fails unless the witness is fit for its
 // task. No call is retried, and no call carries or moves a Lamport clock.

@@ -15,20 +15,18 @@ std::string UnfitAfter(const std::function<void(v1::StatusResponse*)>& change) {
   status.set_node_id("W");
   status.set_cluster("shop");
   status.set_incarnation(1);
-  status.set_durability(v1::DURABILITY_SYNC);
+  status.set_is_witness(true);
   change(&status);
   return std::string(CheckFitAsWitness(status, {"shop", "A", {"B"}}).message());
 }
 
-TEST(WitnessLinkTest, AcceptsOnlyADurableThirdNodeWithoutPeers) {
+TEST(WitnessLinkTest, AcceptsOnlyAThirdNodeThatRunsAsAWitness) {
   using ::testing::HasSubstr;
   EXPECT_EQ(UnfitAfter([](auto*) {}), "");
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("A"); }), HasSubstr("this node itself"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("B"); }), HasSubstr("is a member"));
-  EXPECT_THAT(UnfitAfter([](auto* status) { status->add_peers(); }), HasSubstr("has peers"));
-  EXPECT_THAT(UnfitAfter([](auto* status) { status->mutable_pair(); }), HasSubstr("belongs to a pair"));
-  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_durability(v1::DURABILITY_INTERVAL); }),
-              HasSubstr("interval"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->add_peers(); }), HasSubstr("has the members"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_is_witness(false); }), HasSubstr("--as-witness"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_write_refusal(v1::WRITE_REFUSAL_DISK_FULL); }),
               HasSubstr("is full"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("damaged"));
