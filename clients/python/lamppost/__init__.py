@@ -8,20 +8,35 @@
     client.call("add", {"a": 1, "b": 2})     # 3
 """
 
-from lamppost.client import Changed, Client, Collection, Conflict, Entry, If, MapUpdate, SetUpdate, Version
-from lamppost.errors import ConditionFailed, Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.client import Changed, Changes, Client, Collection, Conflict, Entry, Equals, If, MapUpdate, SetUpdate, Version
+from lamppost.errors import (
+    ConditionFailed,
+    Error,
+    FunctionFailed,
+    LockLost,
+    LockNotAcquired,
+    NotDone,
+    OutcomeUnknown,
+    ReplicasPending,
+)
+from lamppost.lock import Lock, lock_holder
 from lamppost.session import Session
 
 __all__ = [
     "Changed",
+    "Changes",
     "Client",
     "Collection",
     "ConditionFailed",
     "Conflict",
     "Entry",
+    "Equals",
     "Error",
     "FunctionFailed",
     "If",
+    "Lock",
+    "LockLost",
+    "LockNotAcquired",
     "MapUpdate",
     "NotDone",
     "OutcomeUnknown",
@@ -29,4 +44,5 @@ __all__ = [
     "Session",
     "SetUpdate",
     "Version",
+    "lock_holder",
 ]

@@ -10,9 +10,11 @@ import grpc
 from google.protobuf import duration_pb2, json_format
 
 from lamppost.connection import Addresses, Connection, Kind
-from lamppost.errors import FunctionFailed, NotDone, OutcomeUnknown
+from lamppost.errors import ConditionFailed, FunctionFailed, NotDone, OutcomeUnknown
 from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2, types_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
+from lamppost.link import KV_METHODS
+from lamppost.lock import Lock, acquire
 from lamppost.rpc.v1 import function_service_pb2 as rpc
 from lamppost.session import Session
 from lamppost.watch import Watch
@@ -23,10 +25,7 @@ Value = Union[str, bytes, Mapping[str, FieldValue], AbstractSet[str]]
 
 _FOREVER_S = 1e9
 
-_STORE_METHODS = {
-    **admin_service_pb2.DESCRIPTOR.services_by_name["AdminService"].methods_by_name,
-    **kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name,
-}
+_STORE_METHODS = {**admin_service_pb2.DESCRIPTOR.services_by_name["AdminService"].methods_by_name, **KV_METHODS}
 _CALL = rpc.DESCRIPTOR.services_by_name["FunctionService"].methods_by_name["Call"]
 
 
@@ -58,6 +57,19 @@ class Entry(NamedTuple):
     key: str
     value: Optional[ReadValue]
     version: Version
+
+
+class Changes(List[Entry]):
+    """The entries of one message of a watch.
+
+    consistent: a copy that has applied all entries so far is a state that the watched keys have had at one moment. Until
+    then, the copy can have a part of a batch. The first such list also ends the listing of the existing keys. A list can
+    be empty if it only brings this mark. Only a pair sets the mark.
+    """
+
+    def __init__(self, entries: Iterable[Entry], consistent: bool) -> None:
+        super().__init__(entries)
+        self.consistent = consistent
 
 
 class Conflict(NamedTuple):
@@ -97,7 +109,7 @@ class Changed(NamedTuple):
 
 
 class If(enum.Enum):
-    """A condition of a write. A Version is a condition, too: the key must have a value with that version.
+    """A condition of a write. Equals is one, too, and so is a Version: the key must have a value with that version.
 
     In a cluster, a condition is no lock. Each node checks only its own data, so the same write can succeed at two nodes.
     If their values differ, Client.conflicts then shows the loser. At a pair, the primary checks all conditions.
@@ -107,7 +119,14 @@ class If(enum.Enum):
     PRESENT = enum.auto()
 
 
-Condition = Union[If, Version, None]
+class Equals(NamedTuple):
+    """The condition that a key has this value, whatever its version. A counter equals its decimal text. The outcome
+    reveals the value, so the write also needs the role read."""
+
+    value: FieldValue
+
+
+Condition = Union[If, Equals, Version, None]
 
 
 class Client:
@@ -124,7 +143,7 @@ class Client:
     request_id=error.request_id. This performs it if the server does not know it yet.
 
     A write with a `condition` raises ConditionFailed if the condition does not hold at the answering node. In a cluster,
-    a condition is no lock; see lamppost.If.
+    a condition is no lock; see lamppost.If. There, such a write treats its request_id as Client.increment does.
     """
 
     def __init__(
@@ -193,7 +212,7 @@ class Client:
         """
         fields = _amendment_fields(key, ttl_s, renew, condition)
         request = kv.IncrementRequest(replicas=replicas, delta=delta, field=field, **fields)
-        return int(self._write("Increment", request, session, request_id, Kind.INCREMENT, node).value)
+        return int(self._write("Increment", request, session, request_id, node).value)
 
     def update_map(
         self,
@@ -217,8 +236,7 @@ class Client:
         """
         fields = _amendment_fields(key, ttl_s, renew, condition)
         request = kv.UpdateMapRequest(replicas=replicas, **_map_fields(MapUpdate(put, remove, increment)), **fields)
-        kind = Kind.INCREMENT if increment else Kind.WRITE
-        response = self._write("UpdateMap", request, session, request_id, kind, node)
+        response = self._write("UpdateMap", request, session, request_id, node)
         return Changed(response.added, response.removed)
 
     def update_set(
@@ -248,16 +266,16 @@ class Client:
         if_no_expiry: bool = False,
         condition: Condition = None,
         session: Optional[Session] = None,
-    ) -> bool:
-        """Lets a key expire after ttl_s, and keeps its value. Returns False if the key has no value.
+    ) -> Optional[Version]:
+        """Lets a key expire after ttl_s, and keeps its value. Returns the key's new version, or None if nothing has
+        changed, because the key has no value or if_no_expiry applies.
 
         A ttl_s of 0 deletes the key. The change loses to a concurrent put or delete. if_no_expiry: keeps an existing
         expiry. The node checks this like a condition.
         """
         fields = _expire_fields(key, ttl_s, condition)
         request = kv.ExpireRequest(replicas=replicas, if_no_expiry=if_no_expiry, **fields)
-        response = self._write("Expire", request, session, request_id)
-        return bool(response.found or response.replayed)
+        return _version_if_changed(self._write("Expire", request, session, request_id))
 
     def persist(
         self,
@@ -266,7 +284,7 @@ class Client:
         request_id: str = "",
         condition: Condition = None,
         session: Optional[Session] = None,
-    ) -> bool:
+    ) -> Optional[Version]:
         """Removes the expiry of a key. Otherwise like expire."""
         return self.expire(key, math.inf, replicas, request_id, condition=condition, session=session)
 
@@ -281,17 +299,23 @@ class Client:
         renew: bool = False,
         conditions: Optional[Mapping[str, Condition]] = None,
         session: Optional[Session] = None,
+        guard: Optional[Lock] = None,
     ) -> Optional[Version]:
         """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
         A MapUpdate or SetUpdate in place of a value changes only fields or members. Returns None if nothing has changed.
 
         ttls_s: the time to live by key, as for put, increment and update_map. For any other key, the batch changes only
         the expiry, as expire does; math.inf removes it. With increments, request_id, node and renew are as for
-        increment. conditions: by key. If one fails, nothing is written. See lamppost.If.
+        increment. conditions: by key, also for keys that the batch does not change. If one fails, nothing is written, and
+        the `key` of ConditionFailed names it. See lamppost.If.
+
+        guard: writes only if the store still has this acquisition of a lock. Otherwise raises LockLost.
         """
         ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
         request = kv.WriteRequest(replicas=replicas)
         add = request.operations.add
+        if guard is not None:
+            add(check={"key": guard.name, "condition": _condition(Equals(guard.value))})
         for key, value in changes.items():
             condition = conditions.pop(key, None)
             if value is None:
@@ -307,11 +331,40 @@ class Client:
             add(increment={"delta": delta, **fields})
         for key, ttl_s in ttls_s.items():
             add(expire=_expire_fields(key, ttl_s, conditions.pop(key, None)))
-        if conditions:
-            raise ValueError(f"a condition needs an operation on its key, but the batch has none for {list(conditions)}")
-        counts = any(each.HasField("increment") or each.update_map.increment for each in request.operations)
-        response = self._write("Write", request, session, request_id, Kind.INCREMENT if counts else Kind.WRITE, node)
-        return _version(response.version) if response.HasField("version") else None
+        for key, condition in conditions.items():
+            if condition is not None:
+                add(check={"key": key, "condition": _condition(condition)})
+        try:
+            return _version_if_changed(self._write("Write", request, session, request_id, node))
+        except ConditionFailed as error:
+            if guard is not None and error.key == guard.name:
+                raise guard._refused() from error
+            raise
+
+    def lock(
+        self,
+        name: str,
+        ttl_s: float = 30,
+        wait_s: Optional[float] = None,
+        allow_inexact: bool = False,
+        holder: Optional[str] = None,
+    ) -> Lock:
+        """Acquires the lock in the key `name`, which `lamppost lock` can take, too. Use the result in a with statement;
+        see lamppost.Lock. The lock is neither fair nor reentrant, and needs the roles read and write.
+
+        ttl_s: how long waiters wait for a holder that has stopped renewing; at least 1. The default outlasts a fail-over.
+        wait_s: raises LockNotAcquired after this time; None waits for ever. The call gives up only once it has seen the
+        key change, or has tried to take the lock over. So even with 0, it can last for a fifth of a live holder's TTL, or
+        for the whole TTL of a dead one.
+        allow_inexact: also accepts two nodes without a witness, and an allkeys eviction policy. Both can give two holders.
+        holder: a text for observers, such as this program's address; see lamppost.lock_holder. By default, it names the
+        host and the process.
+
+        Raises NotDone with the reason LOCK_NOT_EXACT if the store cannot keep a lock, which includes every cluster, and
+        with NOT_A_LOCK if the key has another value or an expiry. The first call of the store fails after timeout_s, as
+        any call does. Later outages end the wait only after wait_s.
+        """
+        return acquire(self._store, name, ttl_s, math.inf if wait_s is None else wait_s, allow_inexact, holder)
 
     def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[ReadValue]:
         """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
@@ -355,7 +408,8 @@ class Client:
         return max(0.0, response.expires_at.ToMilliseconds() / 1000 - time.time())
 
     def scan(self, prefix: str = "", session: Optional[Session] = None) -> Iterator[Entry]:
-        """Returns all keys with this prefix, in order."""
+        """Returns all keys with this prefix, in order. A long scan may mix several moments. To keep the result current,
+        pass a session, and then pass it to watch as `since`."""
         for page in self._pages("Scan", kv.ScanRequest(prefix=prefix), session):
             for entry in page.entries:
                 yield _entry(entry.key, entry)
@@ -395,21 +449,30 @@ class Client:
 
     def watch(
         self, prefix: str = "", since: Optional[Session] = None, timeout_s: float = _FOREVER_S
-    ) -> Iterator[List[Entry]]:
+    ) -> Iterator[Changes]:
         """Yields lists of the changes after this call, until timeout_s has passed or the client is closed. Values that are
         replaced quickly may be skipped. If a node fails or hangs, the watch continues at another one, or waits for one.
-        since: continues after this session, and updates it; an empty session starts with all existing keys."""
+
+        since: continues after the latest scan or watch with this session, or else after all of its operations. An empty
+        session starts with all existing keys. The session covers a list once the caller asks for the next one, so use one
+        session for each prefix. After an error with the reason WATCH_TOO_OLD, start a new copy with an empty session.
+
+        At a pair, a copy never shows a part of a batch if it collects the entries, and applies them when a list is
+        `consistent`; see lamppost.Changes. With `since`, such a list comes as soon as the watch has caught up.
+        """
         request = kv.WatchRequest(prefix=prefix)
         if since is not None:
-            request.session.CopyFrom(since.message())
+            request.session.CopyFrom(since.watch_start())
         messages = Watch(self._store, request, min(timeout_s, _FOREVER_S)).messages()
 
-        def changes(first: kv.WatchResponse) -> Iterator[List[Entry]]:
+        def changes(first: kv.WatchResponse) -> Iterator[Changes]:
+            awaits_mark = since is not None
             for message in itertools.chain([first], messages):
-                if message.events:
-                    yield [_entry(event.key, event) for event in message.events]
+                if message.events or (message.consistent and awaits_mark):
+                    awaits_mark = not message.consistent
+                    yield Changes((_entry(event.key, event) for event in message.events), message.consistent)
                 if since is not None:
-                    since.merge(message.session)
+                    since.set_watch_start(message.session)
 
         return changes(next(messages))  # The watch starts now, and not with the first iteration.
 
@@ -431,23 +494,18 @@ class Client:
             raise OutcomeUnknown(outcome.unknown.message, reason, request.request_id)
         return _from_json(outcome.result)
 
-    def _write(
-        self,
-        method: str,
-        request: Any,
-        session: Optional[Session],
-        request_id: str = "",
-        kind: Kind = Kind.WRITE,
-        node: str = "",
-    ) -> Any:
+    def _write(self, method: str, request: Any, session: Optional[Session], request_id: str = "", node: str = "") -> Any:
         request.request_id = request_id
-        if kind == Kind.WRITE and _has_condition(request):
-            kind = Kind.CONDITION
-        return self._call(method, request, session, kind, node)
+        return self._call(method, request, session, Kind.ONCE if _must_run_once(request) else Kind.WRITE, node)
 
     def _pages(self, method: str, request: Any, session: Optional[Session]) -> Iterator[Any]:
+        session = session or self._session
         while True:
             page = self._call(method, request, session)
+            # The later pages lack changes of the first one, so a watch must start here. A Get may belong to a scan.
+            if session is not None and not request.page_token:
+                if method == "Scan" or (method == "Get" and page.next_page_token and not session.has_watch_start):
+                    session.set_watch_start(page.session)
             yield page
             request.page_token = page.next_page_token
             if not request.page_token:
@@ -457,15 +515,13 @@ class Client:
         session = session or self._session
         if session is not None:
             request.session.CopyFrom(session.message())
-        send = lambda _, link, timeout_s: link.call(_STORE_METHODS[method], request, timeout_s)
-        response = self._store.call(kind, request, send, node)
-        self._store.observe(response.clock.counter)
+        response = self._store.call_method(_STORE_METHODS[method], kind, request, node)
         if session is not None and hasattr(response, "session"):
             session.merge(response.session)
         return response
 
     def close(self) -> None:
-        """Also happens at the end of a with statement."""
+        """Also happens at the end of a with statement. Release the client's locks first, or they get lost."""
         self._store.close()
         self._functions.close()
 
@@ -514,13 +570,17 @@ def _condition(condition: Condition) -> Optional[kv.Condition]:
         return None
     if isinstance(condition, If):
         return kv.Condition(exists=condition is If.PRESENT)
+    if isinstance(condition, Equals):
+        return kv.Condition(value=_to_message(condition.value))
     return kv.Condition(version=condition._asdict())
 
 
-def _has_condition(request: Any) -> bool:
+def _must_run_once(request: Any) -> bool:
+    """Returns whether a request, or an operation of a batch, has an increment or a condition."""
     if isinstance(request, kv.WriteRequest):
-        return any(_has_condition(getattr(each, each.WhichOneof("kind"))) for each in request.operations)
-    return hasattr(request, "condition") and bool(request.HasField("condition"))
+        return any(_must_run_once(getattr(each, each.WhichOneof("kind"))) for each in request.operations)
+    has_increment = hasattr(request, "delta") or bool(getattr(request, "increment", None))
+    return has_increment or (hasattr(request, "condition") and request.HasField("condition"))
 
 
 def _names(names: Iterable[str]) -> List[str]:
@@ -568,6 +628,10 @@ def _entry(key: str, message: Any) -> Entry:
 
 def _version(version: Any) -> Version:
     return Version(version.counter, version.node_id, version.incarnation)
+
+
+def _version_if_changed(response: Any) -> Optional[Version]:
+    return _version(response.version) if response.HasField("version") else None
 
 
 def _from_json(message: Any) -> Any:

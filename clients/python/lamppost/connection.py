@@ -10,6 +10,7 @@ import time
 from typing import Any, Callable, Dict, Iterable, List, Optional, Set, Union
 
 import grpc
+from google.protobuf.descriptor import MethodDescriptor
 
 from lamppost import request_ids
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
@@ -36,25 +37,25 @@ _PAUSE_MAX_S = 1.0
 class Kind(enum.Enum):
     """Selects the rules for an operation. A *check* is a call without an effect that precedes the attempt.
 
-    kind       checks the server      limit of an attempt   after an attempt that may have had an effect
-    READ       on a new link          2 s
-    WATCH      after 0.1 s of quiet   the watch's own
-    REWATCH    as WATCH; continues a watch whose stream has broken
-    WRITE      on a new link          2 s                   tries the same server once more, then the others
-    CONDITION  as WRITE; a write with a condition, but without an increment
-    INCREMENT  after 0.1 s of quiet   2 s                   tries only the same node, at any address
-    FUNCTION   after 0.1 s of quiet   none                  tries the same server while it is reachable
+    kind      checks the server      limit of an attempt   after an attempt that may have had an effect
+    READ      on a new link          2 s
+    WATCH     after 0.1 s of quiet   the watch's own
+    REWATCH   as WATCH; continues a watch whose stream has broken
+    WRITE     on a new link          2 s                   tries the same server once more, then the others
+    ONCE      after 0.1 s of quiet   2 s                   tries only the same node, at any address
+    FUNCTION  after 0.1 s of quiet   none                  tries the same server while it is reachable
 
-    At a pair, the node that runs a retry knows its id. So every write goes to the next server at once. The retries of
-    CONDITION and INCREMENT are marked, so that a pair without a witness runs none that may have run at its other node.
+    ONCE is a write that must not run twice, because it has an increment or a condition.
+
+    At a pair, the node that runs a retry knows its id. So every write goes to the next server at once. Its retries are
+    marked, so that a pair without a witness runs no ONCE that may have run at its other node.
     """
 
     READ = enum.auto()
     WATCH = enum.auto()
     REWATCH = enum.auto()
     WRITE = enum.auto()
-    CONDITION = enum.auto()
-    INCREMENT = enum.auto()
+    ONCE = enum.auto()
     FUNCTION = enum.auto()
 
 
@@ -84,13 +85,21 @@ class Connection:
         """Returns the first response of `send`, or raises an Error whose __cause__ is the deciding Failure.
 
         Sets the clock of the request before each attempt, and its request id if it needs one. An id that is already set
-        may have been used before. node: the first address for an increment with such an id, and in a cluster the only one.
+        may have been used before. node: the first address for a ONCE with such an id, and in a cluster the only one.
         """
         if not self.servers:
             raise ValueError("no server for this operation: pass nodes=… (for the store) or servers=… to the Client")
         for server in self.servers:
             server.check_if_due()
         return _Operation(self, kind, request, send, node, self.timeout_s if timeout_s is None else timeout_s).run()
+
+    def call_method(
+        self, method: MethodDescriptor, kind: Kind, request: Any, node: str = "", timeout_s: Optional[float] = None
+    ) -> Any:
+        """Like call, for a method of a node that has a single response."""
+        response = self.call(kind, request, lambda _, link, limit_s: link.call(method, request, limit_s), node, timeout_s)
+        self.observe(response.clock.counter)
+        return response
 
     def close(self) -> None:
         self.is_closed = True
@@ -106,14 +115,16 @@ class _Operation:
         self._kind = kind
         self._request = request
         self._send = send
+        self._node = node
         self._started_at = time.monotonic()
         self._until = self._started_at + timeout_s
-        self._has_effect = kind in (Kind.WRITE, Kind.CONDITION, Kind.INCREMENT, Kind.FUNCTION)
+        self._has_effect = kind in (Kind.WRITE, Kind.ONCE, Kind.FUNCTION)
         self._marks_retries = hasattr(request, "retry")
         self._given_id = request.request_id if self._has_effect else ""
         self._new_id = request_ids.NewId() if self._has_effect and not self._given_id else None
-        self._counts_at = request_ids.node_of_increment(self._given_id)  # The only node id to send to; "" for any.
-        self._servers = self._allowed_servers(node)
+        self._counts_at = request_ids.node_of(self._given_id)  # The only node id to send to; "" for any.
+        self._witnesses: Set[Server] = set()  # The servers whose latest answer was NODE_IS_WITNESS.
+        self._servers = self._allowed_servers()
         self._may_be_done_at: Set[Server] = set(self._servers if self._given_id else ())
         self._last_attempts: Dict[Server, int] = {}  # The number of the latest attempt at each server.
         self._round: Set[Server] = set()  # The servers that were tried since the latest pause.
@@ -137,8 +148,9 @@ class _Operation:
             self._record(server, failure, attempts)
             if failure.is_server_fault and len(self._servers) == 1 and not self._knows_shape:
                 self._ask_others_for_shape(server)
-            # REPLICAS_PENDING proves the write done, whatever follows. An increment is decided at its own node.
-            is_elsewhere = isinstance(failure, OtherNode) or (self._counts_at and server not in self._may_be_done_at)
+            # REPLICAS_PENDING proves the write done, whatever follows. A ONCE is decided at its own node.
+            is_other_node = isinstance(failure, OtherNode) or failure.is_from_witness
+            is_elsewhere = is_other_node or (self._counts_at and server not in self._may_be_done_at)
             if deciding is None or not (deciding.reason == REPLICAS_PENDING or is_elsewhere):
                 deciding, deciding_server = failure, server
             if not self._stays(server, failure):
@@ -147,15 +159,18 @@ class _Operation:
                 break
         raise self._error(deciding, deciding_server, attempts) from deciding
 
-    def _allowed_servers(self, node: str) -> List[Server]:
+    def _allowed_servers(self) -> List[Server]:
         servers = self._connection.servers
-        if self._kind != Kind.INCREMENT or not self._given_id or self._counts_at:
+        if self._kind != Kind.ONCE or not self._given_id or self._counts_at:
             return servers
         # An id of the caller does not name its node, so every call with it must choose the same one.
-        matching = [server for server in servers if node in ("", server.address.text)]
+        matching = [server for server in servers if self._node in ("", server.address.text)]
         if not matching:
-            raise ValueError(f"node={node!r} is not one of the client's nodes")
-        return matching[:1]
+            raise ValueError(f"node={self._node!r} is not one of the client's nodes")
+        return [min(matching, key=lambda server: server in self._witnesses)]
+
+    def _has_only_witnesses(self) -> bool:
+        return self._witnesses.issuperset(self._servers)
 
     def _is_suggested(self, server: Server) -> bool:
         return request_ids.suggests_address(self._given_id, server.address.target)
@@ -169,7 +184,7 @@ class _Operation:
         self._counts_at = ""
 
     def _ask_others_for_shape(self, failed: Server) -> None:
-        """For an increment with the caller's id, whose only server has failed."""
+        """For a ONCE with the caller's id, whose only server has failed."""
         for server in self._connection.servers:
             if server is failed or self._knows_shape:
                 continue
@@ -195,17 +210,21 @@ class _Operation:
             if self._counts_at not in ("", link.node_id):
                 raise OtherNode(self._counts_at)
             if self._new_id is not None and not self._may_be_done_at:
-                if self._kind == Kind.INCREMENT:
-                    self._request.request_id = self._new_id.for_increment(link.node_id)
+                if self._kind == Kind.ONCE:
+                    self._request.request_id = self._new_id.for_node(link.node_id)
                 else:
                     self._request.request_id = self._new_id.for_address(server.address.target)
+            # An earlier call with the caller's id may still be on its way, and only a marked refusal stops that call, too.
+            # Without a witness, the mark would keep a new id from running while a node is down.
+            if self._marks_retries and self._given_id and link.has_witness:
+                self._request.retry = True
             self._request.clock.counter = self._connection.tick()
             node_id = link.node_id
             limit_s = math.inf if self._kind == Kind.FUNCTION else _ATTEMPT_TIMEOUT_S
             try:
                 response = self._send(server, link, min(limit_s, self._remaining_s()))
             except Failure as failure:
-                if self._kind == Kind.INCREMENT and failure.may_have_had_effect and not self._is_at_pair:
+                if self._kind == Kind.ONCE and failure.may_have_had_effect and not self._is_at_pair:
                     self._counts_at = node_id
                 raise
         server.on_success(started_at)
@@ -222,9 +241,11 @@ class _Operation:
             timeout_s = min(timeout_s, self._connection.timeout_s / 2)  # Leaves time for another server.
         recently = time.monotonic() - _ANSWER_AGE_MAX_S
         try:
-            if self._kind == Kind.INCREMENT or (self._kind == Kind.CONDITION and self._request.retry):
+            if self._kind == Kind.ONCE:
                 if link.identified_at < recently or link.is_pair is None:
                     link.identify(timeout_s)
+            elif self._kind == Kind.WRITE and self._may_be_done_at and link.is_pair is None:
+                link.identify(timeout_s)  # Only at a pair does a refusal also decide the earlier attempts.
             elif self._kind in (Kind.WATCH, Kind.REWATCH, Kind.FUNCTION):
                 if link.answered_at < recently:
                     link.check(timeout_s)
@@ -255,15 +276,20 @@ class _Operation:
             self._connection.observe(failure.server_clock.counter)
         if failure.is_from_pair:
             self._note_pair()
+        self._witnesses.discard(server)
+        if failure.is_from_witness:
+            self._witnesses.add(server)
+            if len(self._servers) == 1:
+                self._servers = self._allowed_servers()
         if self._marks_retries and failure.may_have_had_effect:
             self._request.retry = True
         is_pinned_node = self._counts_at and failure.was_sent
         if self._has_effect and (failure.may_have_had_effect or is_pinned_node):
             self._may_be_done_at.add(server)
-        if failure.depends_on_data and self._is_at_pair:
+        if failure.depends_on_data and (self._is_at_pair or self._kind == Kind.ONCE):
             self._may_be_done_at.clear()
         elif failure.depends_on_data:
-            self._may_be_done_at -= set(self._servers) if self._kind == Kind.INCREMENT else {server}
+            self._may_be_done_at.discard(server)
         is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()
         if not is_only_slow:
             server.on_failure(failure)
@@ -283,8 +309,8 @@ class _Operation:
         """Waits until the next attempt, which goes to `server`, is due. Returns False if there is none."""
         if self._connection.is_closed or not self._remaining_s():
             return False
-        may_count_twice = self._kind == Kind.INCREMENT and failure.may_have_had_effect and not self._is_at_pair
-        if may_count_twice and failure.is_proxy_fault:
+        may_run_twice = self._kind == Kind.ONCE and failure.may_have_had_effect and not self._is_at_pair
+        if may_run_twice and failure.is_proxy_fault:
             return False
         if isinstance(failure, Interruption) or (failure.concerns_only_this_server and server not in self._round):
             return True
@@ -297,6 +323,8 @@ class _Operation:
         return True
 
     def _may_pass(self, failure: Failure) -> bool:
+        if failure.is_from_witness:
+            return not self._has_only_witnesses()
         if failure.is_temporary or self._kind != Kind.REWATCH:
             return failure.is_temporary
         # While a name is out of date, it can lead to a node of another cluster, which rejects the session or the caller.
@@ -307,11 +335,11 @@ class _Operation:
         outcome: Callable[..., Error] = ConditionFailed if failure.reason == CONDITION_FAILED else NotDone
         if failure.reason == REPLICAS_PENDING:
             outcome = ReplicasPending
-        elif self._may_be_done_at and not failure.excludes_earlier_effect:
+        elif self._may_be_done_at and not failure.excludes_earlier_effect and not self._has_only_witnesses():
             outcome = OutcomeUnknown
         tries = "1 attempt" if attempts == 1 else f"{attempts} attempts"
         message = f"{failure} ({tries} in {time.monotonic() - self._started_at:.1f} s)"
         if not self._remaining_s():
             message += "; to wait longer, raise timeout_s"
         request_id = self._request.request_id if self._has_effect else ""
-        return outcome(message, failure.reason, request_id, failure.code, server.address.text)
+        return outcome(message, failure.reason, request_id, failure.code, server.address.text, failure.key)

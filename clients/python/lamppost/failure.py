@@ -15,6 +15,7 @@ Code = grpc.StatusCode
 NO_ANSWER = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 
 CONDITION_FAILED = "CONDITION_FAILED"
+NODE_IS_WITNESS = "NODE_IS_WITNESS"
 REPLICAS_PENDING = "REPLICAS_PENDING"
 
 # gRPC has not sent a request that fails with one of these messages.
@@ -51,6 +52,7 @@ class Failure(Exception):
         self.code = code
         self.was_sent = was_sent
         self.reason = ""  # "" if the error comes from gRPC, a proxy or another program, and not from Lamppost.
+        self.key = ""  # The key whose condition has failed.
         self.delay_s = 0.0  # How long the server asks the client to wait.
         self.server_clock: Optional[clock_pb2.Timestamp] = None
 
@@ -68,7 +70,7 @@ class Failure(Exception):
         for detail in status.details if status else ():
             info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
             if detail.Unpack(info) and info.domain == "lamppost":
-                failure.reason = info.reason
+                failure.reason, failure.key = info.reason, info.metadata.get("key", "")
             elif detail.Unpack(retry):
                 failure.delay_s = retry.retry_delay.ToTimedelta().total_seconds()
         failure.was_sent = bool(failure.reason) or not str(failure).startswith(_NOT_SENT)
@@ -92,11 +94,15 @@ class Failure(Exception):
 
     @property
     def is_temporary(self) -> bool:
-        return self.is_link_fault or self.code in NO_ANSWER or self.delay_s > 0
+        return (self.is_link_fault or self.code in NO_ANSWER or self.delay_s > 0) and not self.is_from_witness
 
     @property
     def concerns_only_this_server(self) -> bool:
-        return not self.was_sent or self.reason in _ONLY_HERE
+        return not self.was_sent or self.reason in _ONLY_HERE or self.is_from_witness
+
+    @property
+    def is_from_witness(self) -> bool:
+        return self.reason == NODE_IS_WITNESS
 
     @property
     def is_from_pair(self) -> bool:
@@ -135,11 +141,19 @@ class Silence(Failure):
         super().__init__(Code.DEADLINE_EXCEEDED, f"the server has not answered for {duration_s:g} s")
 
 
+class Witness(Failure):
+    """A witness has answered Status. Its answer says nothing about the pair."""
+
+    def __init__(self, node_id: str) -> None:
+        super().__init__(Code.UNAVAILABLE, f"node {node_id} is a witness and serves no clients; use the pair's addresses")
+        self.reason = NODE_IS_WITNESS
+
+
 class OtherNode(Failure):
-    """An increment was not sent, because the address does not lead to the node where it may have counted."""
+    """A write was not sent, because the address does not lead to the node where it may have run."""
 
     is_server_fault = is_link_fault = False
 
     def __init__(self, wanted_id: str) -> None:
-        message = f"the increment may have counted at node {wanted_id}, but no address of this client leads there"
+        message = f"the write may have run at node {wanted_id}, but no address of this client leads there"
         super().__init__(Code.UNAVAILABLE, message, was_sent=False)

@@ -13,7 +13,7 @@ import grpc
 from google.protobuf import empty_pb2, symbol_database, wrappers_pb2
 from google.protobuf.descriptor import MethodDescriptor
 
-from lamppost.failure import NO_ANSWER, Code, Failure, Interruption, Silence
+from lamppost.failure import NO_ANSWER, Code, Failure, Interruption, Silence, Witness
 from lamppost.fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.kv.v1 import status_pb2, types_pb2
@@ -22,8 +22,10 @@ _LOOKUP_INTERVAL_S = 2.0
 _LOOKUP_WAIT_S = 0.2  # A slower lookup continues in the background.
 _SLOW_CALL_CHECK_INTERVAL_S = 1.0
 _SLOW_CALL_CHECK_TIMEOUT_S = 2.0
+# A pair allows 100 calls on a connection, as do many proxies, and gRPC lets further calls wait. A user makes up to two.
+_USERS_MAX = 50
 
-_KV_METHODS = kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name
+KV_METHODS = kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name
 _SERVING = 1  # In grpc.health.v1.HealthCheckResponse.
 
 _CHANNEL_OPTIONS = [
@@ -71,6 +73,12 @@ class Link:
         self.identified_at = -math.inf  # When a server has last given its id.
         self.node_id = ""
         self.is_pair: Optional[bool] = None  # None until identify has got an answer.
+        self.has_witness = False
+
+    @property
+    def is_full(self) -> bool:
+        """Further calls need another link."""
+        return self._users >= _USERS_MAX
 
     def acquire(self) -> None:
         with GUARD.lock:
@@ -96,6 +104,8 @@ class Link:
         with self.using_grpc() as channel:
             response = channel.unary_unary(**_signature(method))(request, timeout=timeout_s)
         self._record_answer(response.clock.node_id)
+        if isinstance(response, status_pb2.StatusResponse) and response.is_witness:
+            raise Witness(response.node_id)
         return response
 
     def call_slow(self, method: MethodDescriptor, request: Any, timeout_s: float) -> Any:
@@ -144,9 +154,11 @@ class Link:
         return is_ready
 
     def identify(self, timeout_s: float) -> None:
-        """Updates node_id and is_pair. REQUIRES: the address is that of a node."""
+        """Updates node_id, is_pair and has_witness. REQUIRES: the address is that of a node."""
         try:
-            self.is_pair = self.call(_KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s).HasField("pair")
+            status = self.call(KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s)
+            self.has_witness = status.pair.HasField("witness")
+            self.is_pair = status.HasField("pair")
         except Failure as failure:
             if failure.server_clock is None:  # A caller without the role read learns the id from the rejection.
                 raise
@@ -155,9 +167,10 @@ class Link:
     def await_session(self, session: types_pb2.Session, timeout_s: float) -> None:
         """Raises Failure if the node does not catch up with the session in time. REQUIRES: as for identify."""
         try:
-            self.call(_KV_METHODS["Get"], kv.GetRequest(key="lamppost", session=session), timeout_s)  # Any key will do.
+            self.call(KV_METHODS["Get"], kv.GetRequest(key="lamppost", session=session), timeout_s)  # Any key will do.
         except Failure as failure:
-            if failure.is_temporary:  # Otherwise the session is lost, or the caller lacks the role read.
+            # After any other failure, the session is lost, or the caller lacks the role read.
+            if failure.is_temporary or failure.is_from_witness:
                 raise
 
     def has_moved(self) -> bool:

@@ -9,7 +9,7 @@ import time
 import uuid
 import zlib
 
-_INCREMENT_ID = re.compile(r"incr-[0-9a-f]{24}@(.+)")
+_ID_WITH_NODE = re.compile(r"(?:once|incr)-[0-9a-f]{24}@(.+)")  # Earlier releases wrote "incr".
 
 
 class NewId:
@@ -26,9 +26,9 @@ class NewId:
         text = str(uuid.UUID(int=self._unix_ms << 80 | 7 << 76 | high << 64 | 2 << 62 | low << 16))
         return text[:-4] + _hash(address)
 
-    def for_increment(self, node_id: str) -> str:
+    def for_node(self, node_id: str) -> str:
         """Names the node instead of its address, because an address can lead to another node later."""
-        return f"incr-{self._random:024x}@{node_id}"
+        return f"once-{self._random:024x}@{node_id}"
 
 
 def suggests_address(request_id: str, address: str) -> bool:
@@ -36,9 +36,9 @@ def suggests_address(request_id: str, address: str) -> bool:
     return request_id.endswith(_hash(address))
 
 
-def node_of_increment(request_id: str) -> str:
-    """Returns the node id that for_increment has put into an id; "" for any other id."""
-    match = _INCREMENT_ID.fullmatch(request_id)
+def node_of(request_id: str) -> str:
+    """Returns the node id that for_node has put into an id; "" for any other id."""
+    match = _ID_WITH_NODE.fullmatch(request_id)
     return match[1] if match else ""
 
 

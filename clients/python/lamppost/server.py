@@ -1,11 +1,11 @@
-"""One of a client's servers: its current link, and whether operations should avoid it."""
+"""One of a client's servers: its current links, and whether operations should avoid it."""
 
 import contextlib
 import math
 import threading
 import time
 import weakref
-from typing import Iterator, Optional
+from typing import Iterator, List, Optional
 
 from lamppost.failure import Failure, Interruption
 from lamppost.fork import GUARD
@@ -30,7 +30,7 @@ class Server:
         # What the client has read and written here, until a more preferred node has caught up with it.
         self.seen: Optional[Session] = None
         self._is_closed = False
-        self._link: Optional[Link] = None  # For new attempts. This object is one of its users.
+        self._current: List[Link] = []  # For new attempts. This object is a user of each one.
         self._links: "weakref.WeakSet[Link]" = weakref.WeakSet()  # Also the replaced ones that still have calls.
         self._rest_s = _REST_MIN_S
         self._returned_at = -math.inf
@@ -42,7 +42,7 @@ class Server:
 
     @contextlib.contextmanager
     def linked(self) -> Iterator[Link]:
-        """Yields an open link to the current address of the name. Replaces the link after a fault of it."""
+        """Yields an open link to the current address of the name, with room for a call. Retires it after a fault."""
         link = self._acquire()
         while link.has_moved():
             self.retire(link)
@@ -58,12 +58,13 @@ class Server:
             link.release()
 
     def retire(self, link: Link) -> None:
-        """New attempts get a new link. Calls in progress keep the old one."""
+        """New attempts get new links, because the others share this one's fate. Calls in progress keep theirs."""
         with GUARD.lock:
-            if self._link is not link:
+            if link not in self._current:
                 return
-            self._link = None
-        link.release()
+            retired, self._current = self._current, []
+        for each in retired:
+            each.release()
 
     def on_failure(self, failure: Failure) -> None:
         if not failure.is_server_fault:
@@ -110,9 +111,12 @@ class Server:
             GUARD.await_forks()
             if self._is_closed:
                 raise Interruption(was_sent=False)
-            if self._link is None or self._link.is_closed:
-                self._link = Link(self.address)
-                GUARD.add(self._link)
-                self._links.add(self._link)
-            self._link.acquire()
-            return self._link
+            self._current = [link for link in self._current if not link.is_closed]
+            link = next((link for link in self._current if not link.is_full), None)
+            if link is None:
+                link = Link(self.address)
+                GUARD.add(link)
+                self._links.add(link)
+                self._current.append(link)
+            link.acquire()
+            return link

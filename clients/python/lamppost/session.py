@@ -1,29 +1,36 @@
 """Sessions, which let a caller read its own writes at every node."""
 
 import base64
-from typing import Dict, Tuple, Union
+from typing import Dict, Optional, Tuple, Union
 
 from google.protobuf.message import DecodeError
 
 from lamppost.fork import GUARD
 from lamppost.kv.v1 import types_pb2
 
+_Counters = Dict[Tuple[str, int], int]  # By node id and incarnation.
+
 
 class Session:
     """Records reads and writes, so that later operations never read older data from another node. Thread-safe.
+
+    It also records where its latest scan began, or how far its latest watch has come. The next watch starts there.
 
     Several clients can share a session. bytes(session) stores it, str(session) does so as text that fits into a cookie
     or a URL, and Session(stored) continues either. Raises ValueError if `stored` is neither.
     """
 
     def __init__(self, stored: Union[bytes, str] = b"") -> None:
-        self._counters: Dict[Tuple[str, int], int] = {}  # By node id and incarnation.
         try:
             if isinstance(stored, str):
                 stored = base64.b64decode(stored + "=" * (-len(stored) % 4), altchars="-_", validate=True)
-            self.merge(types_pb2.Session.FromString(stored))
+            message = types_pb2.Session.FromString(stored)
         except (ValueError, DecodeError) as error:
             raise ValueError("not a stored session: pass the result of str(session) or bytes(session)") from error
+        self._counters: _Counters = {}
+        self.merge(message)
+        has_two_entries_each = len(message.version_vector) > len(self._counters)  # See __bytes__.
+        self._watch_start: Optional[_Counters] = _from_message(message) if has_two_entries_each else None
 
     def merge(self, session: types_pb2.Session) -> None:
         with GUARD.lock:
@@ -33,15 +40,41 @@ class Session:
 
     def message(self) -> types_pb2.Session:
         with GUARD.lock:
-            counters = sorted(self._counters.items())
-        session = types_pb2.Session()
-        for (node_id, incarnation), counter in counters:
-            entry = session.version_vector.add(counter=counter)
-            entry.origin.node_id, entry.origin.incarnation = node_id, incarnation
-        return session
+            return _to_message(self._counters)
+
+    @property
+    def has_watch_start(self) -> bool:
+        return self._watch_start is not None
+
+    def set_watch_start(self, session: types_pb2.Session) -> None:
+        with GUARD.lock:
+            self.merge(session)
+            self._watch_start = _from_message(session)
+
+    def watch_start(self) -> types_pb2.Session:
+        with GUARD.lock:
+            return self.message() if self._watch_start is None else _to_message(self._watch_start)
 
     def __bytes__(self) -> bytes:
-        return self.message().SerializeToString()
+        with GUARD.lock:
+            message = self.message()
+            if self._watch_start is not None:  # Each origin gets a second entry, which may be 0.
+                message.MergeFrom(_to_message({**dict.fromkeys(self._counters, 0), **self._watch_start}))
+        return message.SerializeToString()
 
     def __str__(self) -> str:
         return base64.urlsafe_b64encode(bytes(self)).decode().rstrip("=")
+
+
+def _from_message(session: types_pb2.Session) -> _Counters:
+    """The last entry of each origin counts."""
+    counters = {(entry.origin.node_id, entry.origin.incarnation): entry.counter for entry in session.version_vector}
+    return {origin: counter for origin, counter in counters.items() if counter}
+
+
+def _to_message(counters: _Counters) -> types_pb2.Session:
+    session = types_pb2.Session()
+    for (node_id, incarnation), counter in sorted(counters.items()):
+        entry = session.version_vector.add(counter=counter)
+        entry.origin.node_id, entry.origin.incarnation = node_id, incarnation
+    return session

@@ -11,10 +11,8 @@ from lamppost.errors import Error
 from lamppost.failure import Code, Failure, Silence
 from lamppost.fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
-from lamppost.link import Link
+from lamppost.link import KV_METHODS, Link
 from lamppost.server import Server
-
-_WATCH = kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name["Watch"]
 
 _PROGRESS_INTERVAL_S = 1
 # A stream without a message for this long counts as broken. A large message on a slow network looks the same, so the
@@ -28,7 +26,7 @@ class _Stream:
     """One call of Watch. It uses its link until close."""
 
     def __init__(self, server: Server, link: Link, request: kv.WatchRequest, timeout_s: float) -> None:
-        self._responses = link.open_stream(_WATCH, request, timeout_s)
+        self._responses = link.open_stream(KV_METHODS["Watch"], request, timeout_s)
         self.server = server
         self.link = link
         link.acquire()
@@ -68,7 +66,7 @@ class _Stream:
 
 
 class Watch:
-    """The messages of a watch. Not thread-safe."""
+    """The messages of a watch. Keeps the session of its request up to date. Not thread-safe."""
 
     def __init__(self, connection: Connection, request: kv.WatchRequest, timeout_s: float) -> None:
         self._connection = connection

@@ -1,30 +1,34 @@
 #!/usr/bin/env bash
-# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. The tests of faults on the network mostly wait, so they
-# run at the same time. They use $OLDEST_GRPC_PYTHON too.
+# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. The tests mostly wait, so they run at the same time.
 #
-# usage: client_test.sh WHEEL
+# usage: client_test.sh WHEEL TEST…
+# TEST is the name of a module in this folder. With the prefix "oldest:", it runs with $OLDEST_GRPC_PYTHON.
 set -euo pipefail
 if [ -z "${GRPC_PYTHON:-}" ]; then
-  echo 'SKIPPED all cases: $GRPC_PYTHON is not set; ./run test --all installs grpcio'
+  echo 'SKIPPED all cases: $GRPC_PYTHON is not set; ./run test --extended installs grpcio'
   exit 0
 fi
-[ -n "${OLDEST_GRPC_PYTHON:-}" ] || echo 'SKIPPED network_test with the oldest grpcio: $OLDEST_GRPC_PYTHON is not set'
 "$GRPC_PYTHON" -m zipfile -e "$1" "$TEST_TMPDIR/package"
+shift
 export PYTHONPATH=$TEST_TMPDIR/package:$PWD PYTHONDONTWRITEBYTECODE=1
-tests=clients/python/tests
 
 own_mounts=(unshare --map-root-user --mount env HAS_OWN_MOUNTS=1)
-"${own_mounts[@]}" true || own_mounts=()
+"${own_mounts[@]}" true 2>/dev/null || own_mounts=()
 
 pids=()
 # start COMMAND…: prints the output at the end, so that the outputs of the commands do not mix.
 start() {
-  ("$@" >"$TEST_TMPDIR/${#pids[@]}.log" 2>&1) &
+  ("${own_mounts[@]}" "$@" >"$TEST_TMPDIR/${#pids[@]}.log" 2>&1) &
   pids+=($!)
 }
-start "$GRPC_PYTHON" "$tests/client_test.py" -v
-for python in "$GRPC_PYTHON" ${OLDEST_GRPC_PYTHON:+"$OLDEST_GRPC_PYTHON"}; do
-  start "${own_mounts[@]}" "$python" "$tests/network_test.py" -v
+for test in "$@"; do
+  if [[ $test != oldest:* ]]; then
+    start "$GRPC_PYTHON" "clients/python/tests/$test.py" -v
+  elif [ -n "${OLDEST_GRPC_PYTHON:-}" ]; then
+    start "$OLDEST_GRPC_PYTHON" "clients/python/tests/${test#oldest:}.py" -v
+  else
+    echo "SKIPPED ${test#oldest:} with the oldest grpcio: \$OLDEST_GRPC_PYTHON is not set"
+  fi
 done
 failed=()
 for i in "${!pids[@]}"; do

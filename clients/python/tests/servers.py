@@ -1,4 +1,4 @@
-"""Puts proxies in front of real servers, so that the tests can disturb their connections."""
+"""Starts real servers, and puts proxies in front of them, so that the tests can disturb their connections."""
 
 import contextlib
 import socket
@@ -6,7 +6,7 @@ import threading
 import unittest
 
 import lamppost
-from tests.support.nodes import PROGRAMS, cluster
+from tests.support.nodes import PROGRAMS, Node, cluster, wait_for
 
 
 class Proxy:
@@ -65,6 +65,26 @@ class ProxiedServer(Proxy):
         return getattr(self._server, name)
 
 
+@contextlib.contextmanager
+def pair(*options):
+    """Yields the primary and its replica, once they are in sync."""
+
+    def is_protected(node):
+        status = node.json("status")["pair"]
+        return len(status["in_sync"]) == 2 and not (status.get("witness") or {}).get("problem")
+
+    with cluster("AB", "--pair", "--enable-faults", *options) as nodes:
+        wait_for("the pair to be in sync", lambda: all(map(is_protected, nodes)))
+        yield nodes if nodes[0].json("status")["pair"]["primary"] == "A" else nodes[::-1]
+
+
+@contextlib.contextmanager
+def pair_with_witness(*options):
+    """Yields the primary, its replica and the witness."""
+    with Node("W", "--as-witness") as witness, pair("--witness", witness.start().address, *options) as nodes:
+        yield *nodes, witness
+
+
 class ServerTest(unittest.TestCase):
     """Ends its servers and clients after each test."""
 
@@ -92,3 +112,18 @@ class ServerTest(unittest.TestCase):
     def fault(self, nodes, *words):
         addresses = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
         PROGRAMS.run("--nodes", addresses, "fault", *words)
+
+
+class SharedPairTest(ServerTest):
+    """All tests of a class share a pair with a witness. Each one uses only the keys that begin with self.key."""
+
+    options = ()
+
+    @classmethod
+    def setUpClass(cls):
+        nodes = pair_with_witness("--failover-timeout", "30s", *cls.options)  # A busy machine causes no fail-over.
+        cls.primary, cls.replica, cls.witness = cls.enterClassContext(nodes)
+
+    def setUp(self):
+        self.key = self.id()
+        self.client = self.connect(self.primary, self.replica)

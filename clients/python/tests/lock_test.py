@@ -1,0 +1,259 @@
+"""Tests the rules of the lock. The tests move the lock's clock instead of waiting. failure_test.py adds fail-overs."""
+
+import concurrent.futures
+import contextlib
+import json
+import multiprocessing
+import os
+import time
+import unittest
+from unittest import mock
+
+import lamppost
+from lamppost.connection import Connection
+from lamppost.failure import Code, Failure
+from lamppost.watch import Watch
+from servers import ServerTest, SharedPairTest, pair
+from tests.support.nodes import TIMEOUT_S, Node, reserve_port, wait_for
+
+TTL_S = 1000
+
+
+def value_of_other(ttl_ms):
+    return json.dumps({"holder": "other", "future": [], "ttl_ms": ttl_ms, "lock": "5" * 32})
+
+
+class LockTest(SharedPairTest):
+    options = ("--tombstone-retention", "1s")
+
+    def setUp(self):
+        self.pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(4))  # Ends after the clients have closed.
+        super().setUp()
+        self.skipped_s = 0
+        self.enterContext(mock.patch("lamppost.lock._now", lambda: time.monotonic() + self.skipped_s))
+
+    def lock(self, **options):
+        return self.client.lock(self.key, **{"ttl_s": TTL_S, **options})
+
+    def version(self):
+        return self.client.entry(self.key).version
+
+    def start_waiter(self, **options):
+        """Returns the future of a lock, once its waiter watches the key."""
+        with mock.patch("lamppost.lock.Watch", wraps=Watch) as watch:
+            future = self.pool.submit(self.lock, **options)
+            wait_for("the waiter's watch", lambda: watch.called or future.done())
+        return future
+
+    @contextlib.contextmanager
+    def after_the_first_put(self, action):
+        """Calls the action when the answer has arrived, but the lock does not have it yet. Yields all calls so far."""
+        calls, call_method = [], Connection.call_method
+
+        def call(connection, method, kind, request, *arguments, **options):
+            is_first_put = method.name == "Put" and "Put" not in dict(calls)
+            calls.append((method.name, request))
+            response = call_method(connection, method, kind, request, *arguments, **options)
+            if is_first_put:
+                action(request)
+            return response
+
+        with mock.patch.object(Connection, "call_method", call):
+            yield calls
+
+    def test_renews_guards_and_releases(self):
+        with self.lock(holder="höst:80") as lock:
+            first = self.version()
+            self.assertEqual(lock.token, first.counter)
+            self.assertEqual(lamppost.lock_holder(self.client.get(self.key)), "höst:80")
+            self.skipped_s = TTL_S / 5
+            wait_for("a renewal", lambda: self.version() != first)
+            self.assertEqual((self.client.get(self.key), lock.token, lock.held), (lock.value, first.counter, True))
+            self.client.write({self.key + "/x": "1"}, guard=lock)
+            with self.assertRaises(lamppost.ConditionFailed):
+                self.client.write({}, conditions={self.key + "/x": lamppost.If.ABSENT}, guard=lock)
+        self.assertEqual((lock.held, lock.lost.is_set()), (False, False))
+        self.assertIsNone(lamppost.lock_holder(self.client.get(self.key)))
+        self.assertRaises(lamppost.LockLost, self.client.write, {self.key + "/x": "2"}, guard=lock)
+        self.assertEqual(self.client.get(self.key + "/x"), "1")
+        lock.release()
+
+    def test_contenders_take_turns_with_rising_tokens(self):
+        tokens = []
+
+        def work(_):
+            with self.lock() as lock:
+                tokens.append(lock.token)
+                count = int(self.client.get(self.key + "/n") or 0)
+                self.client.write({self.key + "/n": str(count + 1)}, guard=lock)
+
+        list(self.pool.map(work, range(12), timeout=TIMEOUT_S))
+        self.assertEqual((self.client.get(self.key + "/n"), tokens), ("12", sorted(set(tokens))))
+
+    def test_a_loss_is_never_silent(self):
+        def renew(lock):
+            self.skipped_s += TTL_S / 5
+            self.assertTrue(lock.lost.wait(TIMEOUT_S))
+
+        def write(lock):
+            self.assertRaises(lamppost.LockLost, self.client.write, {self.key + "/x": "1"}, guard=lock)
+            self.assertFalse(lock.held)
+
+        for notice in (renew, write, lambda _: None):
+            with self.assertRaises(lamppost.LockLost) as caught, self.lock() as lock:
+                self.client.put(self.key, value_of_other(1))
+                notice(lock)
+            self.assertEqual((caught.exception.reason, lock.lost.is_set()), ("LOCK_LOST", True))
+            self.assertEqual(self.client.get(self.key), value_of_other(1))
+        with self.assertLogs("lamppost", "WARNING"), self.assertRaises(ZeroDivisionError), self.lock():
+            self.client.delete(self.key)
+            raise ZeroDivisionError
+
+    def test_a_suspended_holder_gives_up_before_a_faster_clock_reaches_the_ttl(self):
+        lock = self.lock()
+        first = self.version()
+        self.skipped_s = 0.8 * TTL_S
+        self.assertTrue(lock.lost.wait(TIMEOUT_S))
+        self.assertEqual((lock.held, self.version()), (False, first))
+        self.assertRaises(lamppost.LockLost, lock.release)
+        self.assertIsNone(self.client.get(self.key))
+
+    def test_closing_the_client_loses_the_lock(self):
+        lock = self.lock()
+        waiter = self.start_waiter()
+        self.client.close()
+        self.assertTrue(lock.lost.wait(TIMEOUT_S))
+        self.assertRaises(lamppost.NotDone, waiter.result, TIMEOUT_S)
+
+    def test_takes_over_after_the_holders_ttl_even_without_a_wait(self):
+        dead = self.client.put(self.key, value_of_other(500))
+        began = time.monotonic()
+        with self.lock(wait_s=0) as lock:
+            self.assertGreaterEqual(time.monotonic() - began, 0.5)
+            self.assertGreater(lock.token, dead.counter)
+
+    def test_gives_up_only_after_a_change(self):
+        renew = lambda: self.client.put(self.key, value_of_other(TTL_S * 1000))
+        for change in (renew, lambda: self.client.delete(self.key)):
+            renew()
+            waiter = self.start_waiter(wait_s=0, ttl_s=1)
+            self.assertFalse(waiter.done())
+            change()
+            self.assertRaises(lamppost.LockNotAcquired, waiter.result, TIMEOUT_S)
+
+    def test_a_waiter_counts_anew_at_each_renewal_and_does_not_poll(self):
+        other = self.connect(self.replica)
+        other.put(self.key, value_of_other(TTL_S * 1000))
+        waiter = self.start_waiter()
+        with self.after_the_first_put(lambda _: None) as calls:
+            self.skipped_s = 0.9 * TTL_S
+            other.write({self.key: value_of_other(TTL_S * 1000)})
+            time.sleep(1.2)  # A message of the watch without events arrives meanwhile.
+            self.assertEqual([name for name, _ in calls], ["Write"])
+        self.skipped_s = 1.5 * TTL_S
+        time.sleep(1.2)
+        self.assertFalse(waiter.done())
+        other.delete(self.key)
+        waiter.result(TIMEOUT_S).release()
+
+    def test_a_waiter_outlasts_a_watch_that_is_too_old(self):
+        def open_late(*arguments):
+            if watch.call_count == 1:
+                version = self.client.delete(self.key)
+                is_collected = lambda node: int(node.json("status")["gc_watermark"]) >= version.counter
+                wait_for("the collection of the tombstone", lambda: is_collected(self.primary))
+            return Watch(*arguments)
+
+        self.client.put(self.key, value_of_other(TTL_S * 1000))
+        with mock.patch("lamppost.lock.Watch", side_effect=open_late) as watch, self.assertLogs("lamppost") as log:
+            self.lock().release()
+        self.assertRegex("".join(log.output), "too old|collected")
+
+    def test_a_late_acquisition_renews_first(self):
+        def delay(_):
+            self.skipped_s += TTL_S / 2
+
+        with self.after_the_first_put(delay), self.lock() as lock:
+            self.assertGreater(self.version().counter, lock.token)
+
+        def delay_and_take_over(request):
+            delay(request)
+            self.client.put(self.key, value_of_other(1))
+
+        with self.after_the_first_put(delay_and_take_over) as calls, self.lock() as lock:
+            self.assertEqual(self.client.get(self.key), lock.value)
+            self.assertNotEqual(calls[1][1].value.text, lock.value)
+
+    def test_repeats_an_unknown_acquisition_with_its_request_id_or_releases_it(self):
+        def lose_answer(request):
+            raise lamppost.OutcomeUnknown("lost", "", request.request_id) from Failure(Code.UNAVAILABLE, "lost")
+
+        def interrupt(_):
+            raise KeyboardInterrupt
+
+        with self.after_the_first_put(lose_answer) as calls, self.lock():
+            self.assertEqual([name for name, _ in calls], ["Status", "Put", "Put"])
+        for action, error in [(lose_answer, lamppost.NotDone), (interrupt, KeyboardInterrupt)]:
+            with self.after_the_first_put(action), self.assertRaises(error):
+                self.lock(wait_s=0)
+            self.assertIsNone(self.client.get(self.key))
+
+    def test_never_takes_over_a_key_that_is_no_lock(self):
+        values = ["", "17", b"\xff", {"a": "b"}, "[" * 100_000, value_of_other(0), value_of_other("1"), '{"ttl_ms":1}']
+        for value, ttl_s in [*((value, None) for value in values), (value_of_other(1), TTL_S)]:
+            version = self.client.put(self.key, value, ttl_s)
+            with self.assertRaises(lamppost.NotDone) as caught:
+                self.lock()
+            self.assertEqual((caught.exception.reason, self.version()), ("NOT_A_LOCK", version))
+        for value in values:
+            self.assertRaises(lamppost.NotDone, lamppost.lock_holder, value)
+        self.client.put(self.key, value_of_other(TTL_S * 1000))
+        waiter = self.start_waiter()
+        self.client.put(self.key, "data")
+        self.assertEqual(waiter.exception(TIMEOUT_S).reason, "NOT_A_LOCK")
+
+    def test_stays_with_the_parent_after_a_fork(self):
+        context = multiprocessing.get_context("spawn")
+        process = context.Process(target=fork_while_holding, args=(self.primary.address, self.key), daemon=True)
+        process.start()
+        process.join(TIMEOUT_S)
+        self.assertEqual(process.exitcode, 0)
+
+
+def fork_while_holding(address, key):
+    """Runs in a process of its own, which has no gRPC objects of other tests."""
+    client = lamppost.Client(address, timeout_s=TIMEOUT_S)
+    with client.lock(key, ttl_s=TTL_S) as lock:
+        child = os.fork()
+        if child == 0:
+            assert not lock.held and lock.lost.is_set()
+            lock.release()
+            client.write({key + "/child": "1"}, guard=lock)
+            os._exit(0)
+        assert os.waitpid(child, 0)[1] == 0
+        with mock.patch("lamppost.lock._now", return_value=lamppost.lock._now() + TTL_S / 5):
+            wait_for("a renewal", lambda: client.entry(key).version.counter != lock.token)
+
+
+class ExactnessTest(ServerTest):
+    def assert_refused(self, client, why, **options):
+        with self.assertRaisesRegex(lamppost.NotDone, why) as caught:
+            client.lock("job", **options)
+        self.assertEqual((caught.exception.reason, client.get("job")), ("LOCK_NOT_EXACT", None))
+
+    def test_refuses_a_cluster(self):
+        self.assert_refused(self.connect(self.start(Node("A"))), "cluster", allow_inexact=True)
+
+    def test_accepts_a_pair_of_one_node(self):
+        self.connect(self.start(Node("A", "--pair"))).lock("job").release()
+
+    def test_needs_the_option_without_a_witness_or_with_eviction(self):
+        eviction = ["--redis-port", reserve_port(), "--redis-maxmemory", "1GiB", "--redis-maxmemory-policy", "allkeys-lru"]
+        for why, nodes in [("witness", self.enterContext(pair())), ("allkeys-lru", [self.start(Node("A", *eviction))])]:
+            client = self.connect(*nodes)
+            self.assert_refused(client, why)
+            client.lock("job", allow_inexact=True).release()
+
+
+if __name__ == "__main__":
+    unittest.main()
