@@ -278,10 +278,15 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
     if (!is_cut_short) end_.node = node;
     over = stopping_ || batches_.empty();
     if (!over && IsProxyFailure(end.status)) has_short_streams_ = true;
-    // The node's status concerns the first batch. Later ones may have been written regardless.
+    // The node's status concerns the first batch. Later ones may have been written regardless, except at a
+    // witness.
     for (const std::shared_ptr<Batch>& batch : batches_) {
       const bool is_first = batch == batches_.front();
-      if (batch->sent) batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
+      if (IsFromWitness(end.status)) {
+        batch->sent = batch->worst != Effect::kNone;
+      } else if (batch->sent) {
+        batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
+      }
       if (is_first && effect == Effect::kDone) batch->done = end.status;
       if (batch->worst == Effect::kNone || !batch->stays) continue;
       batch->request.set_retry(true);

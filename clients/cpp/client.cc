@@ -87,7 +87,26 @@ absl::Status CheckSetUpdate(const Message& update) {
   return status;
 }
 
+absl::Status CheckConditionText(const v1::Condition& condition) {
+  if (condition.has_value()) return CheckValue(condition.value());
+  return CheckText("the node id of the version", condition.version().node_id(), reasons::kConditionInvalid);
+}
+
+// Returns null if the operation has none.
+const v1::Condition* ConditionOf(const v1::WriteOperation& operation) {
+  const v1::Condition* condition = nullptr;
+  const auto find = [&condition](const auto&... kinds) {
+    ((condition = kinds.has_condition() ? &kinds.condition() : condition), ...);
+  };
+  find(operation.put(), operation.delete_(), operation.increment(), operation.expire(),
+       operation.update_map(), operation.update_set(), operation.load(), operation.check());
+  return condition;
+}
+
 absl::Status CheckOperation(const v1::WriteOperation& operation) {
+  if (const v1::Condition* condition = ConditionOf(operation)) {
+    if (absl::Status status = CheckConditionText(*condition); !status.ok()) return status;
+  }
   if (operation.has_increment()) return CheckIncrement(operation.increment());
   if (operation.has_update_map()) return CheckMapUpdate(operation.update_map());
   if (operation.has_update_set()) return CheckSetUpdate(operation.update_set());
@@ -166,7 +185,7 @@ absl::Status SetCondition(const v1::Condition& condition, Request* request) {
                         "a batch has no condition of its own; set the conditions of its operations");
   } else {
     *request->mutable_condition() = condition;
-    return CheckText("the node id of the version", condition.version().node_id(), reasons::kConditionInvalid);
+    return CheckConditionText(condition);
   }
 }
 
@@ -212,14 +231,12 @@ const std::string& KeyOf(const v1::WriteOperation& operation) {
   if (operation.has_update_map()) return operation.update_map().key();
   if (operation.has_update_set()) return operation.update_set().key();
   if (operation.has_load()) return operation.load().key();
+  if (operation.has_check()) return operation.check().key();
   return operation.has_put() ? operation.put().key() : operation.delete_().key();
 }
 
 bool HasCondition(const v1::WriteOperation& operation) {
-  return operation.put().has_condition() || operation.delete_().has_condition() ||
-         operation.increment().has_condition() || operation.expire().has_condition() ||
-         operation.update_map().has_condition() || operation.update_set().has_condition() ||
-         operation.load().has_condition();
+  return ConditionOf(operation) != nullptr;
 }
 
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
@@ -293,6 +310,19 @@ v1::Condition IfVersion(const clock::v1::Timestamp& version) {
   return condition;
 }
 
+v1::Condition IfValue(v1::Value value) {
+  v1::Condition condition;
+  *condition.mutable_value() = std::move(value);
+  return condition;
+}
+
+v1::WriteOperation OnlyIf(absl::string_view key, v1::Condition condition) {
+  v1::WriteOperation operation;
+  operation.mutable_check()->set_key(std::string(key));
+  *operation.mutable_check()->mutable_condition() = std::move(condition);
+  return operation;
+}
+
 void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at) {
   const timespec parts = absl::ToTimespec(time);
   expires_at->set_seconds(parts.tv_sec);
@@ -327,6 +357,7 @@ absl::Status Client::ProbeNode(size_t node, Probe probe, int64_t timeout_ms) {
 Shape Client::AskShape(size_t node, int64_t timeout_ms) {
   v1::StatusResponse response;
   if (!stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status.ok()) return Shape::kUnknown;
+  if (response.is_witness()) return Shape::kWitness;
   return response.has_pair() ? Shape::kPair : Shape::kCluster;
 }
 
@@ -345,7 +376,11 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
         request->set_request_id(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()));
     }
     result->response.Clear();
-    const AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
+    AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
+    if constexpr (std::is_same_v<Request, v1::StatusRequest>) {
+      if (result->response.is_witness() && stubs_.size() > 1)
+        end.status = WitnessRefusal(options_.nodes[node].HostPort());
+    }
     if constexpr (kIsWrite) {
       if (EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone)
         request->set_retry(true);
@@ -553,6 +588,7 @@ bool ScanIterator::FetchPage() {
   CallOptions call;
   if (deadline_ms_) call.timeout_ms = std::max<int64_t>(0, *deadline_ms_ - client_->time().NowMs());
   page_ = client_->Scan(request_, call);
+  if (!started_) session_ = page_.response.session();
   started_ = true;
   position_ = 0;
   if (page_.ok()) count_ += page_.response.count();

@@ -154,10 +154,16 @@ std::map<absl::string_view, const v1::Value*> SortedFields(const v1::MapValue& m
 v1::Condition IfAbsent();
 v1::Condition IfPresent();
 v1::Condition IfVersion(const clock::v1::Timestamp& version);
+// `value` must be text or data. The call then needs the role read, too.
+v1::Condition IfValue(v1::Value value);
+// Returns an operation that changes nothing, but lets its batch fail unless the condition holds for this key.
+v1::WriteOperation OnlyIf(absl::string_view key, v1::Condition condition);
 // Set the expiry of an operation of a batch.
 void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at);
 void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 
+// All calls skip a witness. If every address is one, they fail at once with UNAVAILABLE (NODE_IS_WITNESS).
+//
 // In a cluster, increments and conditional writes stay with a node once an attempt may have had an effect
 // there. Another node may not know the request id: it would count again, or fail the condition because of
 // this very write. An UpdateMap that increments a field counts as an increment.
@@ -204,6 +210,7 @@ class Client {
   Result<v1::WriteResponse> Write(std::vector<v1::WriteOperation> operations, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock. ScanIterator returns all pages.
   Result<v1::ScanResponse> Scan(v1::ScanRequest request, const CallOptions& call = {});
+  // A witness answers only a client that has no other address.
   Result<v1::StatusResponse> Status(const CallOptions& call = {});
 
   // The client's session, or an empty one if the client has none.
@@ -267,6 +274,9 @@ class ScanIterator {
   v1::KeyValue& entry() { return *page_.response.mutable_entries(position_); }
   // The number of keys of a scan with count_only, which has no entries. Valid after Next has returned false.
   uint64_t count() const { return count_; }
+  // The session from which a watch reports every change that the scan may have missed. It is that of the
+  // first page; the client's session also covers later changes. Valid after Next has returned.
+  const v1::Session& session() const { return session_; }
   // The result of the last page. Valid after Next has returned false.
   const Result<v1::ScanResponse>& end() const { return page_; }
 
@@ -277,6 +287,7 @@ class ScanIterator {
   v1::ScanRequest request_;
   const std::optional<int64_t> deadline_ms_;
   Result<v1::ScanResponse> page_;
+  v1::Session session_;
   int position_ = -1;
   uint64_t count_ = 0;
   bool started_ = false;

@@ -97,6 +97,22 @@ inline constexpr char kProxyBodyLimit[] = "PROXY_BODY_LIMIT";
 // because TCP waits longer and longer between its attempts.
 inline constexpr std::chrono::milliseconds kConnectMin{1000};
 
+// A deadline that a step of the wall clock does not move. gRPC takes deadlines only by that clock.
+class WallDeadline {
+ public:
+  explicit WallDeadline(std::chrono::system_clock::time_point deadline)
+      : end_(std::chrono::steady_clock::now() + (deadline - std::chrono::system_clock::now())) {}
+
+  // Returns the deadline by the present wall clock.
+  std::chrono::system_clock::time_point Get() const {
+    const auto now = std::chrono::system_clock::now();
+    return now + (end_ - std::chrono::steady_clock::now());
+  }
+
+ private:
+  const std::chrono::steady_clock::time_point end_;
+};
+
 // Connects a channel before an RPC starts, to distinguish attempts that reached no server from those that may
 // have had an effect.
 //
@@ -129,6 +145,7 @@ class ReadyLink {
   // Returns the stubs on a connected channel. If the deadline passes before the reason for a failure is
   // known, returns the error of the previous attempt, if it failed.
   absl::StatusOr<std::shared_ptr<Stubs>> Get(Deadline deadline, int64_t timeout_ms) {
+    const WallDeadline end(deadline);
     bool has_opened = false;
     while (true) {
       const uint64_t address_version = resolver_.Refresh(LookUpWait(deadline));
@@ -145,6 +162,7 @@ class ReadyLink {
         Remember(link.get(), ready);
         return StubsOf(link);
       }
+      deadline = end.Get();
       const Deadline now = Now();
       if (now >= deadline) {
         if (now >= link->opened_at + kConnectMin) Drop(&link->stubs);
@@ -270,11 +288,11 @@ AttemptEnd AttemptOver(ReadyLink<Stub>* link,
                        grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
                        const Request& request, int64_t timeout_ms, Response* response,
                        AfterTimeout after_timeout = AfterTimeout::kReconnect) {
-  const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
-  const absl::StatusOr<std::shared_ptr<Stub>> stub = link->Get(deadline, timeout_ms);
+  const WallDeadline deadline(std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms));
+  const absl::StatusOr<std::shared_ptr<Stub>> stub = link->Get(deadline.Get(), timeout_ms);
   if (!stub.ok()) return {stub.status(), Reach::kNotSent};
   grpc::ClientContext context;
-  context.set_deadline(deadline);
+  context.set_deadline(deadline.Get());
   const grpc::Status status = ((**stub).*method)(&context, request, response);
   AttemptEnd end = EndOf(status, context, *response);
   if (after_timeout == AfterTimeout::kReconnect || !absl::IsDeadlineExceeded(end.status))

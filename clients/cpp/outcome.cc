@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 
@@ -59,7 +60,7 @@ bool IsAdmissionError(absl::StatusCode code) {
 
 Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (status.ok()) return Effect::kDone;
-  if (kind == CallKind::kRead) return Effect::kNone;
+  if (kind == CallKind::kRead || IsFromWitness(status)) return Effect::kNone;
   const std::string reason = ErrorReason(status);
   // A node gives these reasons only for a request id that it does not know.
   if (reason == reasons::kValueNotInteger || reason == reasons::kConditionFailed) return Effect::kNone;
@@ -93,6 +94,17 @@ bool IsFromPair(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   return reason == reasons::kNoPrimary || reason == reasons::kPrimaryLost ||
          reason == reasons::kOutcomeUnknown;
+}
+
+bool IsFromWitness(const absl::Status& status) {
+  return ErrorReason(status) == reasons::kNodeIsWitness;
+}
+
+absl::Status WitnessRefusal(absl::string_view node) {
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kNodeIsWitness,
+                   absl::StrCat(node,
+                                " is a witness, which serves no clients; use only the addresses of the "
+                                "pair's two nodes"));
 }
 
 absl::Status AsRefusal(absl::Status status) {

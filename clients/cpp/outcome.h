@@ -60,6 +60,11 @@ bool NodeIsInTrouble(const absl::Status& status);
 // Whether only a node of a pair gives this error.
 bool IsFromPair(const absl::Status& status);
 
+// Whether the address belongs to a witness. The call has had no effect there, and neither has an earlier one.
+bool IsFromWitness(const absl::Status& status);
+// Returns such an error for a witness that has answered Status. `node`: its host:port.
+absl::Status WitnessRefusal(absl::string_view node);
+
 // Marks an error as a refused connection: there is no server at the address, the name is unknown, or the
 // certificates do not match. A quick retry only helps if the server is starting.
 absl::Status AsRefusal(absl::Status status);

@@ -63,9 +63,10 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
 
     const Effect effect = EffectOf(spec.kind, end.reach, end.status);
     // If a write is known to be done, later errors do not change that.
-    // Nor does a node that is down explain more than its peer has.
+    // Nor does a node that is down explain more than its peer has, or a witness more than any other address.
     const bool keeps_status =
         (call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone) ||
+        (call.attempts > 0 && IsFromWitness(end.status)) ||
         (ErrorReason(call.status) == reasons::kOutcomeUnknown && end.reach == Reach::kNotSent);
     worst = call.attempts == 0 ? effect : std::max(worst, effect);
     const bool is_bound = spec.failover == Failover::kNever ||
@@ -96,7 +97,12 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     }
     // Other calls leave a failing node at once, even if this call has to stay.
     const size_t next = decision.use_next_node || NodeIsInTrouble(end.status) ? MoveOn(node) : node;
-    if (decision.use_next_node && (!is_bound || is_pair)) node = next;
+    if (IsFromWitness(end.status)) {
+      node =
+          (node + 1) % options_.nodes.size();  // Each call with the same request id must reach the same node.
+    } else if (decision.use_next_node && (!is_bound || is_pair)) {
+      node = next;
+    }
     if (!retry)
       return Finish(spec, std::move(call), worst, id_node, decision.why, end_us / 1000 - started_ms);
     time.SleepMs(decision.delay_ms);
@@ -104,10 +110,12 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
 }
 
 bool Connection::IsPair(size_t node, int64_t deadline_ms) {
-  if (shape_ == Shape::kUnknown && options_.ask_shape) {
+  const size_t nodes = options_.nodes.size();
+  for (size_t i = 0; i < nodes && shape_ == Shape::kUnknown && options_.ask_shape; ++i) {
     const int64_t timeout_ms = std::min(kShapeTimeoutMs, (deadline_ms - options_.time->NowMs()) / 2);
-    const Shape shape = timeout_ms > 0 ? options_.ask_shape(node, timeout_ms) : Shape::kUnknown;
-    if (shape != Shape::kUnknown) shape_ = shape;
+    const Shape shape = timeout_ms > 0 ? options_.ask_shape((node + i) % nodes, timeout_ms) : Shape::kUnknown;
+    if (shape == Shape::kUnknown) break;
+    if (shape != Shape::kWitness) shape_ = shape;
   }
   return shape_ == Shape::kPair;
 }
@@ -115,7 +123,8 @@ bool Connection::IsPair(size_t node, int64_t deadline_ms) {
 bool Connection::IsPairAfter(const absl::Status& failure, size_t node, int64_t deadline_ms) {
   if (IsFromPair(failure)) shape_ = Shape::kPair;
   const size_t nodes = options_.nodes.size();
-  const bool could_move = IsProxyFailure(failure) || (nodes > 1 && NodeIsInTrouble(failure));
+  const bool could_move =
+      IsProxyFailure(failure) || (nodes > 1 && NodeIsInTrouble(failure) && !IsFromWitness(failure));
   return could_move ? IsPair((node + 1) % nodes, deadline_ms) : shape_ == Shape::kPair;
 }
 

@@ -58,7 +58,7 @@ enum class Probe {
 // Makes a cheap read at a node. Must be thread-safe.
 using ProbeFn = std::function<absl::Status(size_t node, Probe probe, int64_t timeout_ms)>;
 
-enum class Shape { kUnknown, kCluster, kPair };
+enum class Shape { kUnknown, kCluster, kPair, kWitness };
 
 // Asks a node for its shape. Returns kUnknown after an error. Must be thread-safe.
 using ShapeFn = std::function<Shape(size_t node, int64_t timeout_ms)>;
@@ -119,8 +119,8 @@ class Connection {
 
   CallEnd Call(const CallSpec& spec, Attempt attempt);
 
-  // Returns whether the nodes are a pair. Until a node has answered, asks this one, for at most half of the
-  // time up to the deadline.
+  // Returns whether the nodes are a pair. Until a node has answered, asks this one, or the next one that is
+  // no witness, for at most half of the time up to the deadline.
   bool IsPair(size_t node, int64_t deadline_ms = kNoDeadline);
   // The same after a failure at this node. Asks the next node, and only if the answer would change the retry.
   bool IsPairAfter(const absl::Status& failure, size_t node, int64_t deadline_ms = kNoDeadline);

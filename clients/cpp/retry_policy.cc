@@ -162,6 +162,13 @@ std::string RetryPolicy::WhyNoMoreAttempts() const {
 
 RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms) {
   ++attempts_;
+  witnesses_ = IsFromWitness(status) ? witnesses_ + 1 : 0;
+  if (witnesses_ > 0) {
+    RetryDecision skip;
+    skip.use_next_node = true;
+    if (witnesses_ < nodes_ && attempts_ < options_.attempts_max) skip.action = RetryDecision::Action::kRetry;
+    return skip;
+  }
   if (IsFromPair(status)) NotePair();
   if (is_at_pair_) {
     backoff_max_ms_ = std::min(backoff_max_ms_, BackoffMaxAtPairMs(deadline_ms_ - now_ms));

@@ -142,6 +142,7 @@ class RetryPolicy {
   const RandomSource random_;
   const size_t nodes_;
   int attempts_ = 0;
+  size_t witnesses_ = 0;        // The latest attempts in a row that have met a witness.
   size_t rejecting_ = 0;        // Attempts at nodes that reject all writes.
   size_t unready_ = 0;          // Attempts at nodes that are not ready, or are behind the session.
   size_t refused_ = 0;          // Attempts without a server at the address.

@@ -2,6 +2,8 @@
 #ifndef LAMPPOST_CLIENTS_CPP_TIME_SOURCE_H_
 #define LAMPPOST_CLIENTS_CPP_TIME_SOURCE_H_
 
+#include <time.h>
+
 #include <chrono>
 #include <cstdint>
 #include <thread>
@@ -19,13 +21,14 @@ class TimeSource {
   int64_t NowMs() { return NowUs() / 1000; }
 };
 
-// The steady clock, which changes of the wall clock do not affect.
+// Changes of the wall clock do not affect this clock. It also counts a suspension of the machine, which a
+// Lock relies on.
 class SteadyTimeSource final : public TimeSource {
  public:
   int64_t NowUs() override {
-    return std::chrono::duration_cast<std::chrono::microseconds>(
-               std::chrono::steady_clock::now().time_since_epoch())
-        .count();
+    timespec now = {};
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return int64_t{now.tv_sec} * 1'000'000 + now.tv_nsec / 1000;
   }
   void SleepMs(int64_t duration_ms) override {
     std::this_thread::sleep_for(std::chrono::milliseconds(duration_ms));

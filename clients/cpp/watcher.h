@@ -5,7 +5,13 @@
 //   if (!watcher.status().ok()) …
 //
 // No event is missed, and no version is delivered twice, regardless of the node. To resume later, store
-// message().session() and pass it as WatchOptions::session.
+// message().session() and pass it as WatchOptions::session. To follow a scan, pass ScanIterator::session().
+//
+// At a pair, a copy of the keys is a state that they have had only after a message with consistent(), which
+// may have no events. So collect the events, and apply them with that message. Keep them if the watcher
+// reconnects meanwhile, because it does not repeat them.
+//
+// Each watcher has a connection of its own, so watches never delay the client's calls.
 //
 // Use it on one thread, except for Stop.
 #ifndef LAMPPOST_CLIENTS_CPP_WATCHER_H_

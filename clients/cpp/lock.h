@@ -1,0 +1,139 @@
+// A lock at a pair. It renews itself, has a fencing token, and guards writes.
+//
+//   Lock lock(&client, "nightly-report");
+//   if (absl::Status status = lock.Acquire(); !status.ok()) return status;
+//   while (lock.held() && HasWork()) client.Write({lock.Guard(), NextOperation()});
+//   return lock.Release();
+//
+// The lock is one key without an expiry, so no wall clock matters. `lamppost lock` and the Python client
+// follow the same rules:
+//
+// | step                          | call                                                                     |
+// | acquire                       | Put if absent. The counter of its version is the token.                  |
+// | renew, every fifth of the TTL | Put the same value, if the key has this value.                           |
+// | wait                          | Watch the key.                                                           |
+// | take over                     | If a version has lasted for its holder's TTL, Put if the key has it.     |
+// | release                       | Delete if the key has this value.                                        |
+//
+// A holder counts the TTL from before it sent its latest successful write, and a waiter from when it first
+// received that version. docs/pair/recipes.md has the limits.
+#ifndef LAMPPOST_CLIENTS_CPP_LOCK_H_
+#define LAMPPOST_CLIENTS_CPP_LOCK_H_
+
+#include <condition_variable>
+#include <cstdint>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "clients/cpp/client.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+
+namespace lamppost::client {
+
+inline constexpr int64_t kLockTtlMsMin = 1000;
+inline constexpr int64_t kLockTtlMsMax = int64_t{10} * 365 * 24 * 3600 * 1000;
+
+// Whether to accept a pair that can give a lock to two holders: it has two nodes and no witness, or it may
+// evict any key.
+enum class InexactLock { kRefuse, kAllow };
+
+struct LockOptions {
+  // How long a dead holder keeps the lock. The default outlasts a fail-over.
+  int64_t ttl_ms = 30'000;
+  // Limits the wait for another holder; unset: no limit. A waiter gives up only after it has seen the key
+  // change or has tried to take over, because short waits would otherwise never replace a dead holder. So
+  // even 0 can take a fifth of the holder's TTL, or the whole TTL if the holder is dead.
+  std::optional<int64_t> wait_ms = {};
+  InexactLock inexact = InexactLock::kRefuse;
+  // For people who read the key. It follows the host and the process id there.
+  std::string description = {};
+};
+
+// One acquisition of a lock. To acquire the lock again, create a new object.
+//
+// The lock is lost once a renewal finds another value, or after four fifths of the TTL without a renewal. It
+// then stays lost. Nothing interrupts the holder's code, so check held(), and stop by stop_deadline_ms(). A
+// paused process can do neither, so use Guard for writes to the store, and token() for other systems.
+//
+// Call Acquire and Release on one thread. The other methods are thread-safe, but only Cancel may run during
+// Acquire.
+class Lock {
+ public:
+  // `name` is the key. `client` must outlive the lock, and should list both nodes of the pair.
+  Lock(Client* client, std::string name, LockOptions options = {});
+  // Releases the lock.
+  ~Lock();
+  Lock(const Lock&) = delete;
+  Lock& operator=(const Lock&) = delete;
+
+  // Blocks until this object holds the lock, and starts a thread that renews it. Call it once.
+  //
+  // Errors: ABORTED (LOCK_NOT_ACQUIRED) after wait_ms; FAILED_PRECONDITION (LOCK_NOT_EXACT: the nodes are a
+  // cluster, or see InexactLock; NOT_A_LOCK: the key has another kind of value); INVALID_ARGUMENT
+  // (TTL_INVALID); CANCELLED (INTERRUPTED) after Cancel; and those of the client's calls. Once a node has
+  // answered, unavailable nodes are an error only after wait_ms.
+  absl::Status Acquire();
+  // Makes a present or future Acquire fail as soon as its call has ended. Does not affect a held lock.
+  void Cancel();
+  // Ends the renewals and deletes the key, unless it has another value. Stop the protected work first.
+  // Returns ABORTED (LOCK_LOST) if the lock was lost. After any other error, a waiter takes over after the
+  // TTL. Further calls do nothing and return OK.
+  absl::Status Release();
+
+  bool held();
+  // Blocks until the lock is lost or released, or the time has passed. Returns !held().
+  bool AwaitEnd(int64_t timeout_ms);
+  // When the protected work must have ended unless a renewal succeeds, by Client::time(). It leaves room for
+  // a waiter whose clock is faster by a tenth.
+  int64_t stop_deadline_ms();
+
+  // These three are valid after Acquire has succeeded.
+  // Rises with each acquisition, so another system can refuse the requests of an earlier holder.
+  uint64_t token() const { return token_; }
+  // The value of the key, which is unique to this acquisition.
+  const std::string& value() const { return value_; }
+  // Returns an operation that lets its Write fail with CONDITION_FAILED once the lock has been released or
+  // taken over.
+  v1::WriteOperation Guard() const { return OnlyIf(name_, IfValue(TextValue(value_))); }
+
+ private:
+  class Waiter;
+  enum class State { kAcquiring, kCancelled, kHeld, kLost, kReleased };
+
+  int64_t NowMs() const { return client_->time().NowMs(); }
+  absl::Status CheckExactness();
+  // Makes one try with a new value. Removes that value again if it fails.
+  absl::Status Take(const v1::Condition& condition);
+  // Renews a lock whose answer has come late, so that the holder starts with nearly the whole TTL.
+  absl::Status Freshen();
+  // Returns whether Acquire should repeat a call after this error, and pauses before it does.
+  bool PauseToRetry(const absl::Status& status);
+  absl::Status Renew(int64_t timeout_ms);
+  void KeepRenewing();
+  absl::Status DeleteValue(std::optional<int64_t> timeout_ms);
+  // Also notices that the time has run out. The caller holds mutex_.
+  bool IsHeld();
+
+  Client* const client_;
+  const std::string name_;
+  const LockOptions options_;
+  int64_t give_up_ms_ = kNoDeadline;  // The end of wait_ms.
+  std::string value_;
+  uint64_t token_ = 0;
+  std::thread renewer_;
+
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  // The members below are guarded by mutex_, unless only Acquire runs.
+  State state_ = State::kAcquiring;
+  int64_t written_ms_ = 0;      // Before the first attempt of the latest successful write.
+  absl::Status renewal_error_;  // Of the latest renewal that has ended while the lock was held.
+};
+
+}  // namespace lamppost::client
+
+#endif  // LAMPPOST_CLIENTS_CPP_LOCK_H_
