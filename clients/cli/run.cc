@@ -11,6 +11,7 @@
 #include "clients/cli/context/context.h"
 #include "clients/cli/functions/commands.h"
 #include "clients/cli/keys/commands.h"
+#include "clients/cli/lock/commands.h"
 #include "clients/cli/visual/commands.h"
 
 namespace lamppost::cli {
@@ -48,6 +49,7 @@ int RunVerb(Context* context) {
                                             {Verb::kMember, RunMember},
                                             {Verb::kHandOver, RunHandOver},
                                             {Verb::kWatch, RunWatch},
+                                            {Verb::kLock, RunLock},
                                             {Verb::kCall, RunCall},
                                             {Verb::kFunctions, RunFunctions},
                                             {Verb::kCalls, RunCalls},

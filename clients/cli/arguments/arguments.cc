@@ -182,7 +182,9 @@ A line can also set a whole map or set, as in load, or change one:
   {"event":"update_map","key":"x","increment":{"n":5}}
   {"event":"update_set","key":"x","add":["a"],"remove":["b"]}
 A line can have a condition, which is no lock in a cluster:
-  "if_absent":true, "if_present":true or "if_version":"17@A.1"
+  "if_absent":true, "if_present":true, "if_version":"17@A.1" or "if_value":"10"
+A line can also only check a key:
+  {"event":"check","key":"x","if_value":"10"}
 A batch has 1 to 1000 lines with distinct keys; use load for more.)";
 
 constexpr char kCompletionFooter[] =
@@ -206,6 +208,7 @@ struct RawArguments {
   bool verbose = false;
   bool bytes = false;
   bool renew = false;
+  bool guard = false;
   bool keys_only = false;
   bool one_key = false;
   bool from_beginning = false;
@@ -216,6 +219,7 @@ struct RawArguments {
   RawFunctionArguments functions;
   RawLinkFaultArguments link_fault;
   RawTraceArguments trace;
+  RawLockArguments lock;
   Arguments arguments;
 };
 
@@ -234,7 +238,7 @@ void AddCommonOptions(CLI::App* app, RawArguments* raw) {
   app->add_option("--timeout", raw->timeout,
                   "Limit the duration of the whole command [10s; call: 30s; del --prefix, du, load, dump, "
                   "import, export, rescue, watch, conflicts --watch, snapshot, trace, scenario and console: "
-                  "none]")
+                  "none; lock: each call]")
       ->type_name("DURATION");
   app->add_option("--attempt-timeout", raw->attempt_timeout,
                   "Limit the duration of each attempt [2s; functions: 5s]")
@@ -288,16 +292,28 @@ void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) 
           "--if-version", [raw](const std::string& version) { raw->if_version = version; },
           "Write only if the key has VERSION, such as 17@A.1; no lock in a cluster")
       ->type_name("VERSION");
+  verb->add_option_function<std::string>(
+          "--if-value",
+          [raw](const std::string& value) {
+            raw->arguments.condition = client::IfValue(client::DataValue(value));
+          },
+          "Write only if the key has exactly VALUE; no lock in a cluster")
+      ->type_name("VALUE")
+      ->excludes("--if-version");
   if (offered == Conditions::kVersion) return;
   verb->add_flag_callback(
           "--if-present", [raw] { raw->arguments.condition = client::IfPresent(); },
           "Write only if the key has a value; no lock in a cluster")
-      ->excludes("--if-version");
+      ->excludes("--if-version", "--if-value");
   if (offered == Conditions::kPresent) return;
   verb->add_flag_callback(
           "--if-absent", [raw] { raw->arguments.condition = client::IfAbsent(); },
           "Write only if the key has no value; no lock in a cluster")
-      ->excludes("--if-version", "--if-present");
+      ->excludes("--if-version", "--if-value", "--if-present");
+}
+
+void AddGuardOption(CLI::App* verb, RawArguments* raw) {
+  verb->add_flag("--guard", raw->guard, "Write only while the enclosing 'lamppost lock' holds its lock");
 }
 
 CLI::App* AddKeyVerb(CLI::App* app, const char* name, const char* description, RawArguments* raw) {
@@ -325,8 +341,10 @@ void AddDeleteVerb(CLI::App* app, RawArguments* raw) {
          "Skip the confirmation of --prefix")
       ->needs(prefix);
   AddConditionOptions(del, Conditions::kPresent, raw);
+  AddGuardOption(del, raw);
   AddWriteOptions(del, raw);
-  prefix->type_name("PREFIX")->excludes("KEY", "--if-version", "--if-present", "--request-id");
+  prefix->type_name("PREFIX")->excludes("KEY", "--if-version", "--if-value", "--if-present", "--guard",
+                                        "--request-id");
 }
 
 void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
@@ -338,6 +356,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   put->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
   AddTtlOption(put, "--ttl", "Expire the key after DURATION, such as 90s or 2h [never]", raw);
   AddConditionOptions(put, Conditions::kAbsent, raw);
+  AddGuardOption(put, raw);
   AddWriteOptions(put, raw);
   CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
   AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
@@ -353,6 +372,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
       "In a cluster, the command uses only the first node if it has --request-id.");
   CLI::App* write = app->add_subcommand("write", "Change several keys atomically");
   write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
+  AddGuardOption(write, raw);
   AddWriteOptions(write, raw);
   write->footer(kWriteFooter);
 }
@@ -546,12 +566,14 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
       "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences, "
-      "8 the cluster serves but is not safe, 9 the cluster does not serve, 10 the cluster needs attention.");
+      "8 the cluster serves but is not safe, 9 the cluster does not serve, 10 the cluster needs attention, "
+      "75 the lock is not acquired, 76 the lock is lost.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);
   AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
   AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
+  AddLockVerb(app.get(), &raw->lock);
   AddOtherVerbs(app.get(), raw);
   AddHealthVerbs(app.get(), raw);
   AddRedisVerbs(app.get(), raw);
@@ -720,6 +742,11 @@ absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
       return absl::InvalidArgumentError(absl::StrCat("--if-version: ", version.status().message()));
     arguments->condition = client::IfVersion(*version);
   }
+  if (raw.guard) {
+    const auto guard = GuardOfEnvironment();
+    if (!guard.ok()) return guard.status();
+    arguments->guard = *guard;
+  }
   return arguments->verb == Verb::kMapPut ? CheckMapPutArguments(arguments->map) : absl::OkStatus();
 }
 
@@ -735,7 +762,7 @@ absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
 }
 
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb,
-                      const HostDefaults& defaults) {
+                      const std::vector<std::string>& words, const HostDefaults& defaults) {
   static const auto* const kCommands = new std::map<std::string, Verb>{{"put", Verb::kPut},
                                                                        {"get", Verb::kGet},
                                                                        {"del", Verb::kDelete},
@@ -760,6 +787,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"import", Verb::kImport},
                                                                        {"export", Verb::kExport},
                                                                        {"watch", Verb::kWatch},
+                                                                       {"lock", Verb::kLock},
                                                                        {"setup", Verb::kSetup},
                                                                        {"restore", Verb::kRestore},
                                                                        {"member", Verb::kMember},
@@ -798,6 +826,14 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
     ApplyHostDefaults(defaults, choice, &arguments.nodes, &arguments.security);
     arguments.lacks_sudo = defaults.needs_root && choice == NodeChoice::kDefault;
     if (choice == NodeChoice::kDefault) arguments.peers_of_host = defaults.peers;
+  }
+  if (arguments.verb == Verb::kLock) {
+    if (const auto status = CheckLockArguments(words, &raw.lock); !status.ok())
+      return UsageError(status.message());
+    arguments.lock = std::move(raw.lock.arguments);
+    // The holder must outlast the node of its host.
+    arguments.nodes.insert(arguments.nodes.end(), arguments.peers_of_host.begin(),
+                           arguments.peers_of_host.end());
   }
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());
@@ -880,7 +916,7 @@ ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefa
   if (verb->get_name() == "help") return Help(raw.help_topic);
   if (verb->get_name() == "completion") return Completion(raw.shell);
   const std::string name = verb->get_name();
-  return Check(*app, std::move(raw), name, defaults);
+  return Check(*app, std::move(raw), name, {argv + 1, argv + argc}, defaults);
 }
 
 }  // namespace lamppost::cli

@@ -13,6 +13,7 @@
 #include "clients/cli/arguments/conflict_arguments.h"
 #include "clients/cli/arguments/function_arguments.h"
 #include "clients/cli/arguments/host_defaults.h"
+#include "clients/cli/arguments/lock_arguments.h"
 #include "clients/cli/arguments/map_arguments.h"
 #include "clients/cli/arguments/security_arguments.h"
 #include "clients/cli/arguments/setup_arguments.h"
@@ -128,6 +129,7 @@ enum class Verb {
   kMember,
   kHandOver,
   kWatch,
+  kLock,
   kCall,
   kFunctions,
   kCalls,
@@ -178,16 +180,17 @@ struct Arguments {
   bool lacks_sudo = false;  // The command names no node, and only root may read the defaults of this host.
   std::vector<Address> peers_of_host;  // If the command names no node: as in HostDefaults.
 
-  std::string key;                             // For commands about a single key.
-  std::string value;                           // For put; may name a file.
-  int64_t delta = 1;                           // For incr and map incr.
-  ValueKind value_kind = ValueKind::kText;     // For put, map put and conflicts resolve.
-  std::string request_id;                      // For commands that write, except load. Empty: generated.
-  std::optional<int64_t> ttl_ms;               // For put, get, incr, expire, map and set.
-  bool if_no_expiry = false;                   // For incr, expire, map and set.
-  std::optional<kv::v1::Condition> condition;  // For commands that write a single key.
-  uint32_t replicas = 0;                       // For commands that write. 0: one.
-  std::string session_file;                    // For commands that read or write keys. Empty: no session.
+  std::string key;                              // For commands about a single key.
+  std::string value;                            // For put; may name a file.
+  int64_t delta = 1;                            // For incr and map incr.
+  ValueKind value_kind = ValueKind::kText;      // For put, map put and conflicts resolve.
+  std::string request_id;                       // For commands that write, except load. Empty: generated.
+  std::optional<int64_t> ttl_ms;                // For put, get, incr, expire, map and set.
+  bool if_no_expiry = false;                    // For incr, expire, map and set.
+  std::optional<kv::v1::Condition> condition;   // For commands that write a single key.
+  std::optional<kv::v1::WriteOperation> guard;  // For put, del and write.
+  uint32_t replicas = 0;                        // For commands that write. 0: one.
+  std::string session_file;                     // For commands that read or write keys. Empty: no session.
 
   std::string prefix;                                      // For scan, du, dump, watch and del --prefix.
   Confirmation confirmation = Confirmation::kNeeded;       // For del --prefix.
@@ -211,6 +214,7 @@ struct Arguments {
   std::string exec;                           // For watch. Empty: print the events.
   std::string watch_file;                     // For watch: the progress file. Empty: none.
 
+  LockArguments lock;             // For lock.
   SetupRequest setup;             // For setup.
   RestoreRequest restore;         // For restore.
   RedisArguments redis;           // For import and export.
@@ -235,7 +239,7 @@ struct ParsedArguments {
 };
 
 // Parses main()'s arguments and the environment variables LAMPPOST_NODE, LAMPPOST_SERVER, LAMPPOST_TOKEN,
-// LAMPPOST_TOKEN_FILE and LAMPPOST_TLS_….
+// LAMPPOST_TOKEN_FILE, LAMPPOST_TLS_… and LAMPPOST_LOCK_….
 ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefaults& defaults = {});
 
 }  // namespace lamppost::cli

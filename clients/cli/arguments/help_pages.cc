@@ -17,7 +17,7 @@ struct HelpTopic {
 
 // tools/run.d/lib/man_page.sh finds the commands under the titles that begin with "Commands".
 constexpr HelpTopic kCommandTopics[] = {
-    {"Commands for keys", "put get del incr write expire persist ttl map set"},
+    {"Commands for keys", "put get del incr write expire persist ttl map set lock"},
     {"Commands for many keys", "scan du load dump import export watch"},
     {"Commands for the cluster",
      "setup restore health status member hand-over snapshot rescue console secret tls"},
@@ -47,6 +47,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"ttl", "ttl session/7"},
     {"map", "map put user/7 name Alice city Oslo\nmap get user/7 name"},
     {"set", "set add tags/7 admin beta\nset get tags/7"},
+    {"lock", "lock nightly-report --no-wait -- ./report.sh\nlock leader --ttl 1m -- ./server"},
     {"scan", "scan user/ --limit 10"},
     {"du", "du\ndu user/ --limit 5"},
     {"load", "load all.jsonl"},
@@ -106,6 +107,7 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"put --ttl", {"setex", "psetex", "lease"}},
       {"put --if-absent", {"setnx"}},
       {"put --if-version", {"cas"}},
+      {"lock", {"flock", "mutex", "elect"}},
       {"get --ttl", {"getex"}},
       {"expire", {"pexpire", "expireat", "touch"}},
       {"get", {"read", "cat", "exists", "mget", "lrange", "zrange", "xrange"}},

@@ -121,10 +121,9 @@ absl::Status Context::OpenSecurity() {
   }
   const bool is_one_of_several = IsAboutFunctions(arguments_.verb) && arguments_.functions.servers.size() > 1;
   // The credentials start gRPC's threads. They must not take the signals that a command waits for later.
-  sigset_t ending, before;
-  sigemptyset(&ending);
-  for (const int signal : {SIGINT, SIGTERM}) sigaddset(&ending, signal);
-  pthread_sigmask(SIG_BLOCK, &ending, &before);
+  sigset_t all, before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_BLOCK, &all, &before);
   credentials_ = security::MakeClientCredentials(
       *material, *token,
       is_one_of_several ? security::ServerCheck::kFunctions : security::ServerCheck::kHost);

@@ -16,6 +16,8 @@ enum ExitCode : int {
   kExitUnsafe = 8,           // The cluster serves, but is not safe.
   kExitNotServed = 9,        // The cluster does not serve.
   kExitNeedsAttention = 10,  // The cluster serves, but the settings of its nodes differ, or a backup is late.
+  kExitLockNotAcquired = 75,  // The lock has another holder, so its command has not run.
+  kExitLockLost = 76,         // The lock was lost before its release.
 };
 
 }  // namespace lamppost::cli

@@ -219,9 +219,9 @@ absl::Status ParseExpiry(const std::string& expires_at, google::protobuf::Timest
 
 absl::Status CheckMembers(const Json& object) {
   static const auto* const kNames = new std::vector<std::string>{
-      "key",        "value",      "data", "map",        "set",    "delta", "put",          "add",
-      "remove",     "increment",  "ttl",  "expires_at", "event",  "renew", "if_no_expiry", "if_absent",
-      "if_present", "if_version", "type", "elements",   "stream", "append"};
+      "key",        "value",      "data",     "map",        "set",      "delta",  "put",          "add",
+      "remove",     "increment",  "ttl",      "expires_at", "event",    "renew",  "if_no_expiry", "if_absent",
+      "if_present", "if_version", "if_value", "type",       "elements", "stream", "append"};
   static const auto* const kFlags =
       new std::vector<std::string>{"renew", "if_no_expiry", "if_absent", "if_present", "append"};
   static const auto* const kIgnored = new std::vector<std::string>{"version", "found", "clock", "node"};
@@ -272,8 +272,14 @@ absl::Status CheckKind(const Json& object, absl::string_view kind,
 template <typename Operation>
 absl::Status ParseCondition(const Json& object, Operation* operation) {
   const auto version = object.find("if_version");
-  if (Flag(object, "if_absent") + Flag(object, "if_present") + (version != object.end()) > 1)
-    return Wrong("at most one of \"if_absent\", \"if_present\" and \"if_version\" may be given");
+  const auto value = object.find("if_value");
+  if (Flag(object, "if_absent") + Flag(object, "if_present") + (version != object.end()) +
+          (value != object.end()) >
+      1)
+    return Wrong(
+        "at most one of \"if_absent\", \"if_present\", \"if_version\" and \"if_value\" may be given");
+  if (value != object.end() && !ParseWord(*value, operation->mutable_condition()->mutable_value()))
+    return Wrong("\"if_value\" is neither a string nor {\"data\":BASE64}");
   if (Flag(object, "if_absent")) *operation->mutable_condition() = client::IfAbsent();
   if (Flag(object, "if_present")) *operation->mutable_condition() = client::IfPresent();
   if (version == object.end()) return absl::OkStatus();
@@ -450,13 +456,23 @@ absl::Status ParsePersist(const Json& object, kv::v1::ExpireOperation* expire) {
   return status.ok() ? ParseKeyAndCondition(object, expire) : status;
 }
 
+absl::Status ParseCheck(const Json& object, kv::v1::CheckOperation* check) {
+  absl::Status status = CheckKind(object, "the event \"check\"", {});
+  status.Update(ParseKeyAndCondition(object, check));
+  if (!check->has_condition())
+    status.Update(Wrong("the event \"check\" needs a condition, such as \"if_value\""));
+  return status;
+}
+
 absl::Status ParseOperation(const Json& object, absl::string_view event, kv::v1::WriteOperation* operation) {
   if (event == "delete") return ParseDelete(object, operation->mutable_delete_());
   if (event == "expire") return ParseExpire(object, operation->mutable_expire());
   if (event == "persist") return ParsePersist(object, operation->mutable_expire());
   if (event == "update_map") return ParseUpdateMap(object, operation->mutable_update_map());
   if (event == "update_set") return ParseUpdateSet(object, operation->mutable_update_set());
-  if (event != "put") return Wrong("\"event\" is not put, delete, expire, persist, update_map or update_set");
+  if (event == "check") return ParseCheck(object, operation->mutable_check());
+  if (event != "put")
+    return Wrong("\"event\" is not put, delete, expire, persist, update_map, update_set or check");
   if (object.contains("delta")) return ParseIncrement(object, operation->mutable_increment());
   if (object.contains("elements")) return ParseLoad(object, operation->mutable_load());
   return ParsePut(object, operation->mutable_put());
@@ -477,8 +493,9 @@ absl::StatusOr<kv::v1::WriteOperation> ParseOperationLine(absl::string_view line
 
 absl::StatusOr<kv::v1::WriteOperation> ParseEntryLine(absl::string_view line) {
   auto operation = ParseOperationLine(line);
-  if (!operation.ok() || !operation->has_delete_()) return operation;
-  return absl::InvalidArgumentError("load does not accept deletions; use write");
+  if (!operation.ok() || !(operation->has_delete_() || operation->has_check())) return operation;
+  return absl::InvalidArgumentError(
+      absl::StrCat("load does not accept ", operation->has_check() ? "checks" : "deletions", "; use write"));
 }
 
 absl::Status BadLine(const absl::Status& cause, absl::string_view message) {

@@ -158,6 +158,35 @@ absl::StatusOr<std::vector<kv::v1::WriteOperation>> ReadOperationsOf(const std::
   return ReadOperations(&file);
 }
 
+// Adds the check of --guard, if given.
+client::Result<kv::v1::WriteResponse> WriteBatch(Context* context,
+                                                 std::vector<kv::v1::WriteOperation> operations) {
+  const std::optional<kv::v1::WriteOperation>& guard = context->arguments().guard;
+  if (guard)
+    operations.insert(operations.begin(), *guard);  // First, so that its failure is the reported one.
+  client::CallOptions call = WriteOptions(context);
+  call.condition.reset();
+  auto result = context->MakeClient()->Write(std::move(operations), call);
+  if (guard && ErrorReason(result.status) == reasons::kConditionFailed &&
+      result.outcome == client::Outcome::kFailed &&
+      ErrorMetadata(result.status)["key"] == guard->check().key()) {
+    result.status = WithMessage(result.status, absl::StrCat("the lock '", guard->check().key(),
+                                                            "' is no longer held, so nothing was written"));
+  }
+  return result;
+}
+
+// Runs put or del with --guard. `single` is the Put or Delete of `operation`.
+template <typename Single>
+int WriteGuarded(Context* context, kv::v1::WriteOperation* operation, Single* single) {
+  const Arguments& arguments = context->arguments();
+  single->set_key(arguments.key);
+  if (arguments.condition) *single->mutable_condition() = *arguments.condition;
+  const auto result = WriteBatch(context, {std::move(*operation)});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  return context->Print(FormatGuarded(arguments.key, result, arguments.format));
+}
+
 // For a missing key with a *, which the user has probably meant as a pattern.
 std::string PatternHint(const std::string& key) {
   const std::string stem = key.substr(0, key.find('*'));
@@ -172,6 +201,12 @@ int RunPut(Context* context) {
   const Arguments& arguments = context->arguments();
   auto value = ReadValueArgument(arguments.value, arguments.value_kind, context->io().in);
   if (!value.ok()) return context->ReportUsage(value.status().message());
+  if (arguments.guard) {
+    kv::v1::WriteOperation operation;
+    *operation.mutable_put()->mutable_value() = *std::move(value);
+    if (arguments.ttl_ms) client::SetTtl(*arguments.ttl_ms, operation.mutable_put()->mutable_ttl());
+    return WriteGuarded(context, &operation, operation.mutable_put());
+  }
   const auto result = context->MakeClient()->Put(arguments.key, *std::move(value), WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
   return context->Print(FormatPut(arguments.key, result, arguments.format));
@@ -179,6 +214,10 @@ int RunPut(Context* context) {
 
 int RunDelete(Context* context) {
   const Arguments& arguments = context->arguments();
+  if (arguments.guard) {
+    kv::v1::WriteOperation operation;
+    return WriteGuarded(context, &operation, operation.mutable_delete_());
+  }
   const auto result = context->MakeClient()->Delete(arguments.key, WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
   context->Print(FormatDelete(arguments.key, result, arguments.format));
@@ -212,7 +251,7 @@ int RunWrite(Context* context) {
   }
   if (!operations.ok()) return context->Report(operations.status());
   const size_t count = operations->size();
-  const auto result = context->MakeClient()->Write(*std::move(operations), WriteOptions(context));
+  const auto result = WriteBatch(context, *std::move(operations));
   if (!result.ok()) return context->Report(FailureOf(result));
   return context->Print(FormatWrite(count, result, arguments.format));
 }
@@ -365,6 +404,12 @@ void Abridge(kv::v1::Conflict* conflict) {
 
 std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutResponse>& result,
                       OutputFormat format) {
+  if (format != OutputFormat::kJson) return Written(result.response, format);
+  return absl::StrCat(Line(WriteJson({{"key", key}}, result)), "\n");
+}
+
+std::string FormatGuarded(const std::string& key, const client::Result<kv::v1::WriteResponse>& result,
+                          OutputFormat format) {
   if (format != OutputFormat::kJson) return Written(result.response, format);
   return absl::StrCat(Line(WriteJson({{"key", key}}, result)), "\n");
 }

@@ -23,6 +23,9 @@ namespace lamppost::cli {
 
 std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutResponse>& result,
                       OutputFormat format);
+// For put and del with --guard.
+std::string FormatGuarded(const std::string& key, const client::Result<kv::v1::WriteResponse>& result,
+                          OutputFormat format);
 std::string FormatDelete(const std::string& key, const client::Result<kv::v1::DeleteResponse>& result,
                          OutputFormat format);
 std::string FormatIncrement(const std::string& key, const client::Result<kv::v1::IncrementResponse>& result,

@@ -18,11 +18,11 @@
 #include <thread>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/io/program.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/keys/commands.h"
 #include "clients/cli/keys/conflict_commands.h"
@@ -33,8 +33,6 @@
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 #include "services/common/text.h"
-
-extern char** environ;
 
 namespace lamppost::cli {
 namespace {
@@ -282,27 +280,6 @@ class InputFile {
   const int fd_;
 };
 
-std::vector<std::string> Environment(const kv::v1::WatchEvent& event) {
-  std::vector<std::string> all;
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const bool own = absl::StartsWith(*entry, "LAMPPOST_EVENT=") ||
-                     absl::StartsWith(*entry, "LAMPPOST_KEY=") ||
-                     absl::StartsWith(*entry, "LAMPPOST_VERSION=");
-    if (!own) all.emplace_back(*entry);
-  }
-  all.push_back(absl::StrCat("LAMPPOST_EVENT=", EventName(event)));
-  all.push_back(absl::StrCat("LAMPPOST_KEY=", event.key()));
-  all.push_back(absl::StrCat("LAMPPOST_VERSION=", ToString(FromProto(event.version()))));
-  return all;
-}
-
-std::vector<char*> Pointers(std::vector<std::string>* texts) {
-  std::vector<char*> pointers;
-  for (std::string& text : *texts) pointers.push_back(text.data());
-  pointers.push_back(nullptr);
-  return pointers;
-}
-
 // Returns 0 or an error number.
 int Spawn(const std::string& command, const kv::v1::WatchEvent& event, int input, pid_t* child) {
   posix_spawn_file_actions_t files;
@@ -319,7 +296,10 @@ int Spawn(const std::string& command, const kv::v1::WatchEvent& event, int input
   posix_spawnattr_setsigdefault(&attributes, &usual);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
   std::vector<std::string> words = {"sh", "-c", command};
-  std::vector<std::string> environment = Environment(event);
+  std::vector<std::string> environment =
+      EnvironmentWith({{"LAMPPOST_EVENT", EventName(event)},
+                       {"LAMPPOST_KEY", event.key()},
+                       {"LAMPPOST_VERSION", ToString(FromProto(event.version()))}});
   const int error = posix_spawn(child, "/bin/sh", &files, &attributes, Pointers(&words).data(),
                                 Pointers(&environment).data());
   posix_spawn_file_actions_destroy(&files);

@@ -1,0 +1,88 @@
+#include "clients/cli/arguments/lock_arguments.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdlib>
+
+#include "absl/strings/str_cat.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cpp/client.h"
+
+namespace lamppost::cli {
+namespace {
+
+constexpr char kLockFooter[] =
+    "Needs a pair; list both nodes in --node. --timeout limits each call to them, but neither the wait nor\n"
+    "COMMAND. If the lock is lost, the process group of COMMAND gets SIGTERM, and then SIGKILL.\n"
+    "COMMAND gets LAMPPOST_LOCK_TOKEN, which rises with each holder, and LAMPPOST_LOCK_NAME and\n"
+    "LAMPPOST_LOCK_VALUE, which the option --guard of put, del and write uses.\n"
+    "Exit codes: that of COMMAND, 75 not acquired, 76 lost.";
+
+// CLI11 has only counted the words of the command, because it would interpret some of them, such as {}.
+absl::Status TakeCommand(const std::vector<std::string>& words, LockArguments* arguments) {
+  const auto dashes = std::ranges::find(words, "--");
+  if (dashes == words.end() && arguments->command.empty()) return absl::OkStatus();
+  const size_t count = dashes == words.end() ? 0 : words.end() - dashes - 1;
+  if (count == 0 || count != arguments->command.size())
+    return absl::InvalidArgumentError("the command must follow --: lamppost lock NAME -- COMMAND");
+  arguments->command.assign(dashes + 1, words.end());
+  arguments->options.description = arguments->command[0];  // Its arguments may contain secrets.
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+void AddLockVerb(CLI::App* app, RawLockArguments* raw) {
+  CLI::App* lock = app->add_subcommand("lock", "Run a command while holding a lock");
+  lock->add_option("NAME", raw->arguments.name, "The key of the lock")->required();
+  lock->add_option("COMMAND", "After --: the command and its arguments [hold the lock until interrupted]")
+      ->expected(1, -1)
+      ->allow_extra_args()
+      ->each([raw](const std::string& word) { raw->arguments.command.push_back(word); });
+  lock->add_option_function<std::string>(
+          "--ttl", [raw](const std::string& ttl) { raw->ttl = ttl; },
+          "Let a waiter take over after DURATION without a renewal; the default outlasts a fail-over [30s]")
+      ->type_name("DURATION");
+  lock->add_option_function<std::string>(
+          "--wait", [raw](const std::string& wait) { raw->wait = wait; },
+          "Give up after DURATION, but not before the holder has shown that it is alive [never]")
+      ->type_name("DURATION");
+  lock->add_flag_callback(
+          "--no-wait", [raw] { raw->arguments.options.wait_ms = 0; },
+          "Give up as soon as the holder has shown that it is alive")
+      ->excludes("--wait");
+  lock->add_flag_callback(
+      "--allow-inexact", [raw] { raw->arguments.options.inexact = client::InexactLock::kAllow; },
+      "Accept a pair without a witness, or with an allkeys policy, although it can have two holders");
+  lock->footer(kLockFooter);
+}
+
+absl::Status CheckLockArguments(const std::vector<std::string>& words, RawLockArguments* raw) {
+  client::LockOptions& options = raw->arguments.options;
+  if (raw->ttl) {
+    const absl::StatusOr<int64_t> ttl_ms = ParseDurationMs(*raw->ttl);
+    if (!ttl_ms.ok()) return absl::InvalidArgumentError(absl::StrCat("--ttl: ", ttl_ms.status().message()));
+    if (*ttl_ms < client::kLockTtlMsMin) return absl::InvalidArgumentError("--ttl: a lock needs at least 1s");
+    options.ttl_ms = *ttl_ms;
+  }
+  if (raw->wait) {
+    const absl::StatusOr<int64_t> wait_ms = ParseDurationMs(*raw->wait);
+    if (!wait_ms.ok())
+      return absl::InvalidArgumentError(absl::StrCat("--wait: ", wait_ms.status().message()));
+    options.wait_ms = *wait_ms;
+  }
+  return TakeCommand(words, &raw->arguments);
+}
+
+absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment() {
+  const char* const name = std::getenv(kLockNameVariable);
+  const char* const value = std::getenv(kLockValueVariable);
+  if (name == nullptr || value == nullptr) {
+    return absl::InvalidArgumentError(absl::StrCat("--guard needs ", kLockNameVariable, " and ",
+                                                   kLockValueVariable,
+                                                   "; run the command under 'lamppost lock NAME --'"));
+  }
+  return client::OnlyIf(name, client::IfValue(client::DataValue(value)));
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,49 @@
+// The arguments of the lock command, and the option --guard of the commands that it runs.
+#ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_LOCK_ARGUMENTS_H_
+#define LAMPPOST_CLIENTS_CLI_ARGUMENTS_LOCK_ARGUMENTS_H_
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cpp/lock.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+
+namespace CLI {
+class App;
+}
+
+namespace lamppost::cli {
+
+// The variables in which a command gets its lock.
+inline constexpr char kLockNameVariable[] = "LAMPPOST_LOCK_NAME";
+inline constexpr char kLockValueVariable[] = "LAMPPOST_LOCK_VALUE";
+inline constexpr char kLockTokenVariable[] = "LAMPPOST_LOCK_TOKEN";
+
+struct LockArguments {
+  std::string name;
+  client::LockOptions options;
+  std::vector<std::string> command;  // Empty: hold the lock until a signal arrives.
+};
+
+// The values that CLI11 fills in, before they are checked.
+struct RawLockArguments {
+  std::optional<std::string> ttl;
+  std::optional<std::string> wait;
+  LockArguments arguments;
+};
+
+// Adds the command. `raw` must outlive the app.
+void AddLockVerb(CLI::App* app, RawLockArguments* raw);
+
+// Completes raw->arguments, or returns INVALID_ARGUMENT. `words`: the whole command line.
+absl::Status CheckLockArguments(const std::vector<std::string>& words, RawLockArguments* raw);
+
+// Returns the check of the lock that the variables name, or INVALID_ARGUMENT if they are missing.
+absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment();
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_ARGUMENTS_LOCK_ARGUMENTS_H_

@@ -1,0 +1,131 @@
+#include "clients/cli/lock/process_group.h"
+
+#include <fcntl.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "clients/cli/io/program.h"
+
+namespace lamppost::cli {
+namespace {
+
+// Lets the kernel kill the caller's group as soon as the pipe closes, so also after a SIGKILL of the process
+// that holds it. Unlike PR_SET_PDEATHSIG, this reaches the whole group, and unlike a guard process, it cannot
+// be killed itself. The end that closes first signals the owner of the other one.
+bool TieToPipe(const int (&fds)[2]) {
+  for (const int fd : fds) {
+    if (fcntl(fd, F_SETOWN, -getpid()) != 0 || fcntl(fd, F_SETSIG, SIGKILL) != 0 ||
+        fcntl(fd, F_SETFL, O_ASYNC) != 0)
+      return false;
+  }
+  return true;
+}
+
+// Delivers a pending signal that all threads block.
+void DeliverPending(int signal) {
+  sigset_t set;
+  sigemptyset(&set);
+  sigaddset(&set, signal);
+  pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
+  pthread_sigmask(SIG_BLOCK, &set, nullptr);
+}
+
+}  // namespace
+
+ProcessGroup::~ProcessGroup() {
+  if (IsInForeground(id_)) tcsetpgrp(terminal_fd_, getpgrp());
+  for (const int fd : {terminal_fd_, lifeline_fds_[0], lifeline_fds_[1]}) {
+    if (fd >= 0) close(fd);
+  }
+}
+
+bool ProcessGroup::IsInForeground(pid_t group) const {
+  return terminal_fd_ >= 0 && tcgetpgrp(terminal_fd_) == group;
+}
+
+int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string> environment,
+                        const sigset_t& blocked) {
+  terminal_fd_ = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NONBLOCK);
+  // A script or the rest of a pipeline shares the terminal with this process, and must still get Ctrl-C. The
+  // program then gets the terminal only when it tries to use it.
+  needs_terminal_ = getpgrp() == getpid() && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1;
+  const bool takes_terminal = needs_terminal_ && IsInForeground(getpgrp());
+  const std::vector<char*> word_pointers = Pointers(&words);
+  const std::vector<char*> variable_pointers = Pointers(&environment);
+  std::signal(SIGCHLD, SIG_DFL);  // If the parent has ignored it, there would be no status to wait for.
+  // An orphan that nothing reaps, as in many containers, would stay in the group for ever.
+  prctl(PR_SET_CHILD_SUBREAPER, 1);
+  int error_fds[2];
+  if (pipe2(lifeline_fds_, O_CLOEXEC) != 0 || pipe2(error_fds, O_CLOEXEC) != 0) return errno;
+  id_ = fork();
+  if (id_ == 0) {
+    // gRPC's threads may have held any lock during the fork, so only system calls are allowed here.
+    if (setpgid(0, 0) == 0 && TieToPipe(lifeline_fds_)) {
+      if (takes_terminal) tcsetpgrp(terminal_fd_, getpid());
+      std::signal(SIGPIPE, SIG_DFL);
+      sigprocmask(SIG_SETMASK, &blocked, nullptr);
+      execvpe(word_pointers[0], word_pointers.data(), variable_pointers.data());
+    }
+    const int error = errno;
+    _exit(write(error_fds[1], &error, sizeof(error)) > 0 ? 1 : 2);
+  }
+  int error = id_ < 0 ? errno : 0;
+  close(error_fds[1]);
+  while (read(error_fds[0], &error, sizeof(error)) < 0 && errno == EINTR) continue;
+  close(error_fds[0]);
+  if (error != 0 && id_ > 0) waitpid(id_, nullptr, 0);
+  return error;
+}
+
+void ProcessGroup::Signal(int signal) const {
+  if (!has_ended_) kill(-id_, signal);
+}
+
+void ProcessGroup::Update() {
+  int status = 0;
+  for (pid_t child; (child = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
+    if (child != id_) continue;
+    if (WIFSTOPPED(status)) {
+      OnStop(WSTOPSIG(status));
+    } else {
+      wait_status_ = status;
+    }
+  }
+  if (wait_status_ && kill(-id_, 0) != 0 && errno == ESRCH) has_ended_ = true;
+}
+
+// | the program stops                         | then                                     |
+// | to use the terminal, which this group has | Resume gives it the terminal.            |
+// | by SIGSTOP, and lacks the terminal        | Its sender will continue it.             |
+// | by a SIGTSTP that this process passed on  | This process stops.                      |
+// | otherwise                                 | The group of this process stops, so that |
+// |                                           | the shell notices it also in a script.   |
+void ProcessGroup::OnStop(int signal) {
+  const bool has_terminal = IsInForeground(id_);
+  const bool wants_terminal = signal == SIGTTIN || signal == SIGTTOU;
+  if (signal == SIGSTOP && !has_terminal) return;
+  is_stopped_ = true;
+  if (wants_terminal) needs_terminal_ = true;
+  if (wants_terminal && IsInForeground(getpgrp())) return;
+  Signal(SIGSTOP);  // No process may run on while nothing supervises it.
+  if (has_terminal) tcsetpgrp(terminal_fd_, getpgrp());
+  kill(has_terminal || wants_terminal ? 0 : getpid(), SIGTSTP);
+  DeliverPending(SIGTSTP);
+  // Without a shell, the kernel discards that signal, and the program would stop again at once.
+  if (wants_terminal && !IsInForeground(getpgrp())) absl::SleepFor(absl::Milliseconds(10));
+}
+
+void ProcessGroup::Resume() {
+  if (!is_stopped_) return;
+  is_stopped_ = false;
+  if (needs_terminal_ && IsInForeground(getpgrp())) tcsetpgrp(terminal_fd_, id_);
+  Signal(SIGCONT);
+}
+
+}  // namespace lamppost::cli

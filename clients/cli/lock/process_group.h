@@ -1,0 +1,60 @@
+// Runs a program in a process group of its own, which cannot outlive this process.
+//
+// The program has the standard streams of this process. For the user's shell, the two are one job: the group
+// gets the terminal when it needs it, and if the terminal stops the program, this process stops, too.
+//
+// Use one object on one thread. It reaps every child of this process, and adopts the program's orphans.
+#ifndef LAMPPOST_CLIENTS_CLI_LOCK_PROCESS_GROUP_H_
+#define LAMPPOST_CLIENTS_CLI_LOCK_PROCESS_GROUP_H_
+
+#include <signal.h>
+#include <sys/types.h>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace lamppost::cli {
+
+class ProcessGroup {
+ public:
+  ProcessGroup() = default;
+  // Kills the remaining processes, and takes the terminal back.
+  ~ProcessGroup();
+  ProcessGroup(const ProcessGroup&) = delete;
+  ProcessGroup& operator=(const ProcessGroup&) = delete;
+
+  // Finds the program in PATH, and starts it with these blocked signals. Returns 0 or an error number. Call
+  // it once, and the other methods only after it has succeeded.
+  // REQUIRES: all threads block SIGTSTP and SIGTTOU.
+  int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
+
+  void Signal(int signal) const;
+  // Collects the processes that have ended. Call it after each SIGCHLD. If the terminal has stopped the
+  // program, this stops the whole group and this process, and returns when the shell continues the job. The
+  // group then stays stopped until Resume.
+  void Update();
+  // Continues a group that Update has left stopped.
+  void Resume();
+
+  // The program's status from waitpid. Unset while it runs.
+  std::optional<int> wait_status() const { return wait_status_; }
+  // Whether the program and all other processes of its group have ended.
+  bool has_ended() const { return has_ended_; }
+
+ private:
+  bool IsInForeground(pid_t group) const;
+  void OnStop(int signal);
+
+  pid_t id_ = 0;  // Of the group and of the program.
+  int terminal_fd_ = -1;
+  int lifeline_fds_[2] = {-1, -1};  // A pipe; see TieToPipe.
+  std::optional<int> wait_status_;
+  bool has_ended_ = false;
+  bool needs_terminal_ = false;
+  bool is_stopped_ = false;
+};
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_LOCK_PROCESS_GROUP_H_

@@ -1,0 +1,199 @@
+"""Tests `lamppost lock` with signals, pipes and a terminal, and the command line client at a witness."""
+
+import contextlib
+import json
+import os
+import pathlib
+import pty
+import select
+import signal
+import subprocess
+import unittest
+
+from tests.support import nodes
+
+CLI = nodes.PROGRAMS.cli
+CONDITION_FAILED, NOT_ACQUIRED, LOST = 6, 75, 76
+# Prints its process group once it has a child that ignores SIGTERM.
+STUBBORN = "(trap '' TERM; echo $$; exec sleep 600) & "
+
+
+def is_running(group):
+    """Whether the process group has a process that is no zombie."""
+    for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            state, _, its_group = path.read_text().rpartition(")")[2].split()[:3]
+            if int(its_group) == group and state != "Z":
+                return True
+    return False
+
+
+def setUpModule():
+    # The programs would inherit it if the caller of this test ignored them.
+    for number in signal.SIGHUP, signal.SIGINT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU:
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, signal.SIG_DFL)
+
+
+class CommandTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.node = nodes.Node("A", "--pair")
+        cls.addClassCleanup(cls.node.__exit__)
+        nodes.start(cls.node)
+        cls.node.cli("put", "ready", "1")
+        cls.environment = {**os.environ, "LAMPPOST_NODE": cls.node.address,
+                           "PATH": f"{os.path.dirname(CLI)}:{os.environ['PATH']}"}
+
+    def setUp(self):
+        self.name = self.id()
+
+    def start(self, *words):
+        process = subprocess.Popen([CLI, "--timeout", f"{nodes.TIMEOUT_S}s", *words], env=self.environment, text=True,
+                                   stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        self.addCleanup(process.__exit__, None, None, None)
+        self.addCleanup(process.kill)
+        return process
+
+    def lock(self, script, *options):
+        return self.start("lock", self.name, *options, "--", "sh", "-c", script)
+
+    def finish(self, process, exit_code, stdin=""):
+        """Returns both outputs."""
+        out, err = process.communicate(stdin, nodes.TIMEOUT_S)
+        self.assertEqual(process.returncode, exit_code, err)
+        return out + err
+
+    def is_taken(self):
+        return self.node.json("get", self.name, exit_codes=(0, 1))["found"]
+
+
+class LockCommandTest(CommandTest):
+    def test_passes_on_streams_and_the_exit_code(self):
+        self.assertEqual(self.finish(self.lock("cat; echo err >&2; exit 42"), 42, "in\n"), "in\nerr\n")
+        self.finish(self.lock("kill -PIPE $$"), 128 + signal.SIGPIPE)
+        self.assertIn("cannot run", self.finish(self.start("lock", self.name, "--", "no-such-program"), 127))
+        self.assertFalse(self.is_taken())
+
+    def test_passes_on_signals_and_holds_the_lock_during_the_clean_up(self):
+        for name in "HUP", "TERM", "USR1":
+            holder = self.lock(f"trap 'lamppost put clean {name} --guard; exit $?' {name}; echo; "
+                               "while :; do sleep 0.05; done")
+            holder.stdout.readline()
+            holder.send_signal(signal.Signals["SIG" + name])
+            self.finish(holder, 0)
+            self.assertEqual(self.node.cli("get", "clean"), name + "\n")
+
+    def test_a_guard_ends_with_its_lock(self):
+        script = """lamppost put job 1 --guard --ttl 1h && lamppost del job --guard --if-value 1 &&
+                    echo "$LAMPPOST_LOCK_VALUE" """
+        value = self.finish(self.lock(script), 0).splitlines()[-1]
+        self.environment = {**self.environment, "LAMPPOST_LOCK_NAME": self.name, "LAMPPOST_LOCK_VALUE": value}
+        for words in ["put", "job", "2"], ["del", "job"], ["write"]:
+            error = self.finish(self.start(*words, "--guard"), CONDITION_FAILED, '{"key":"job","value":"2"}')
+            self.assertIn("no longer held", error)
+        self.node.cli("get", "job", exit_codes=(1,))
+
+    def test_ends_the_rest_of_the_group_before_the_release(self):
+        holder = self.lock(STUBBORN + "read line", "--ttl", "6s")
+        group = int(holder.stdout.readline())
+        print(file=holder.stdin, flush=True)
+        nodes.wait_for("the release", lambda: not self.is_taken())
+        self.assertFalse(is_running(group))
+
+    def test_a_deleted_lock_sends_sigterm_first(self):
+        holder = self.lock("trap 'echo stopping; exit' TERM; lamppost del $LAMPPOST_LOCK_NAME; sleep 600 & wait",
+                           "--ttl", "15s")
+        self.assertRegex(self.finish(holder, LOST), "stopping\n.*deleted or replaced")
+
+    def test_a_lock_without_renewals_stops_the_group(self):
+        holder = self.lock(STUBBORN + "wait", "--ttl", "4s")
+        group = int(holder.stdout.readline())
+        self.node.freeze()
+        try:
+            nodes.wait_for("the end of the group", lambda: not is_running(group))
+        finally:
+            self.node.thaw()
+        self.assertIn("LOCK_LOST", self.finish(holder, LOST))
+
+    def test_the_group_ends_with_a_killed_holder_and_a_waiter_takes_over(self):
+        holder = self.lock(STUBBORN + "wait", "--ttl", "4s")
+        group = int(holder.stdout.readline())
+        holder.kill()
+        nodes.wait_for("the end of the group", lambda: not is_running(group))
+        self.finish(self.lock("true", "--no-wait"), 0)
+
+    def test_holds_the_lock_without_a_command(self):
+        holder = self.start("lock", self.name, "--ttl", "6s", "-o", "json")
+        self.assertEqual(json.loads(holder.stdout.readline())["value"], self.node.json("get", self.name)["value"])
+        self.assertIn(f"pid {holder.pid}", self.finish(self.lock("true", "--no-wait"), NOT_ACQUIRED))
+        waiter = self.lock("true", "-v")
+        waiter.stderr.readline()
+        waiter.terminate()
+        self.finish(waiter, 128 + signal.SIGTERM)
+        holder.terminate()
+        self.finish(holder, 0)
+        self.assertFalse(self.is_taken())
+
+
+class TerminalTest(CommandTest):
+    """Types into an interactive shell. Each expected text is computed, so that the echo of a command cannot match."""
+
+    def setUp(self):
+        super().setUp()
+        shell, self.terminal = pty.fork()
+        if shell == 0:
+            os.execvpe("bash", ["bash", "--norc", "--noediting", "+o", "history"], {**self.environment, "PS1": "> "})
+        self.addCleanup(os.waitpid, shell, 0)
+        self.addCleanup(os.close, self.terminal)
+        self.unread = b""
+
+    def type(self, keys, expected):
+        os.write(self.terminal, keys.encode())
+        while expected.encode() not in self.unread:
+            self.assertTrue(select.select([self.terminal], [], [], nodes.TIMEOUT_S)[0], self.unread)
+            self.unread += os.read(self.terminal, 4096)
+        self.unread = self.unread.partition(expected.encode())[2]
+
+    def test_a_command_reads_the_terminal_stops_and_continues(self):
+        command = f"lamppost lock {self.name} -- sed s/a/b/"
+        for line in command, f"{command} -u | cat", f"({command}; exit $?)":
+            with self.subTest(line):
+                self.type(f"{line}\na1\n", "b1")
+                self.type("\x1a", "Stopped")
+                self.type("echo $((6 * 7))\n", "42")
+                self.type("fg\na2\n", "b2")
+                self.type("\x04echo code$?\n", "code0")
+
+    def test_ctrl_c_ends_a_loop(self):
+        loop = f"while :; do lamppost lock {self.name} -- sh -c \"echo \\$((6 * 7)); exec sleep 600\"; done"
+        for line in loop, f"bash -c '{loop}'":
+            self.type(line + "\n", "42\r")
+            self.type("\x03", "> ")
+            self.assertFalse(self.is_taken())
+
+
+class RefusalTest(CommandTest):
+    def test_refuses_nodes_that_could_give_the_lock_twice(self):
+        evicting = ["--redis-port", nodes.reserve_port(), "--redis-maxmemory", "1GiB",
+                    "--redis-maxmemory-policy", "allkeys-lru"]
+        with nodes.cluster("A") as [cluster], nodes.cluster("AB", "--pair") as [pair, _], \
+                nodes.cluster("A", *evicting) as [cache]:
+            for node, why, with_option in (cluster, "cluster", 3), (pair, "witness", 0), (cache, "allkeys-lru", 0):
+                words = ["--node", node.address, "lock", "x"]
+                self.assertRegex(self.finish(self.start(*words, "--", "true"), 3), f"LOCK_NOT_EXACT.*{why}")
+                self.finish(self.start(*words, "--allow-inexact", "--", "true"), with_option)
+
+    def test_every_kind_of_call_skips_a_witness(self):
+        lines = "".join(f'{{"key":"loaded/{i}","value":"1"}}\n' for i in range(5000))
+        with nodes.Node("W", "--as-witness") as witness:
+            nodes.start(witness)
+            for words in (["get", "ready"], ["incr", "n", "--request-id", "mine"], ["load", "-"],
+                          ["watch", "ready", "--from-beginning", "--limit", "1"], ["lock", "x", "--", "true"]):
+                with self.subTest(words[0]):
+                    self.finish(self.start("--node", f"{witness.address},{self.node.address}", *words), 0, lines)
+                    error = self.finish(self.start("--node", witness.address, *words), 3, lines)
+                    self.assertIn("NODE_IS_WITNESS", error)
+                    self.assertNotIn("may", error)
+            witness.cli("scan", "lamppost/witness/")
+            self.assertTrue(witness.json("status", exit_codes=(3,))["is_witness"])
