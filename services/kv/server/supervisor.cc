@@ -180,10 +180,14 @@ int Supervisor::Run() {
     } else {
       const int code = Fail("cannot start", started);
       if (!absl::IsDataLoss(started)) return code;
-      if (Peers().empty()) {
+      if (settings_.is_witness) {
         Log(LogLevel::kError,
-            "keeps its damaged store and exits. If it is a witness, it must not use older data: move its "
-            "data directory away, and start it empty. Otherwise you can save the readable data",
+            "keeps its damaged store and exits. A witness must not use older data: move its data directory "
+            "away, and start it empty");
+        return code;
+      }
+      if (Peers().empty()) {
+        Log(LogLevel::kError, "keeps its damaged store and exits. You can save the readable data",
             {{"run", RescueAllCommand()}});
         return code;
       }
