@@ -337,7 +337,8 @@ class Client:
         try:
             return _version_if_changed(self._write("Write", request, session, request_id, node))
         except ConditionFailed as error:
-            if guard is not None and error.key == guard.name:
+            # The error has only the beginning of a long key, which other keys of the batch may share.
+            if guard is not None and guard.name.startswith(error.key) and self.get(guard.name) != guard.value:
                 raise guard._refused() from error
             raise
 

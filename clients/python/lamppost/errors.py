@@ -22,7 +22,7 @@ class Error(Exception):
         self.request_id = request_id  # Of a write or a function call; "" if it needed a new one and was never sent.
         self.code = code
         self.node = node  # The address that was used last.
-        self.key = key  # The key whose condition has failed, or the name of a lock.
+        self.key = key  # The name of a lock, or the first 128 bytes of the key whose condition has failed.
 
 
 class NotDone(Error):

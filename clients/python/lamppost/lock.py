@@ -151,7 +151,7 @@ class Lock:
         self._loss = ""  # Why the lock is lost.
         self._lost = threading.Event()
         self._is_released = False
-        self._is_over = threading.Event()  # The lock is lost or released.
+        self._is_entered = False
 
     @property
     def held(self) -> bool:
@@ -161,7 +161,7 @@ class Lock:
         with GUARD.lock:
             if self._remaining_s(_LOST_AFTER_TTLS) <= 0:
                 self._lose(f"no renewal has succeeded for {_now() - self._renewed_at:.1f} s{self._renewal_error}")
-            return not self._is_over.is_set()
+            return not (self._loss or self._is_released)
 
     @property
     def lost(self) -> threading.Event:
@@ -182,7 +182,6 @@ class Lock:
             if self._is_in_child() or self._is_released:
                 return
             was_held, self._is_released = self.held, True
-            self._is_over.set()
         if not self._claim.release() and was_held:
             self._loss = _REPLACED
             self._lost.set()
@@ -190,6 +189,14 @@ class Lock:
             raise self._error(self._loss)
 
     def __enter__(self) -> "Lock":
+        """Raises LockLost if the lock is no longer held. Unlike a threading.Lock, this object serves only one block."""
+        with GUARD.lock:
+            was_entered, self._is_entered = self._is_entered, True
+        if was_entered:
+            raise RuntimeError("a Lock is one acquisition; call Client.lock again for each with statement")
+        if not self.held:
+            self.release()
+            raise self._refused()
         return self
 
     def __exit__(self, _: Any, exception: Optional[BaseException], __: Any) -> None:
@@ -206,10 +213,10 @@ class Lock:
             threading.Thread(target=work, name="lamppost-lock", daemon=True).start()
 
     def _refused(self) -> LockLost:
-        """Notes that the store has refused a guarded write, and returns the exception for that write."""
+        """Notes that a use of the lock was refused, and returns the exception for that use."""
         if self.held:
             self._lose(_REPLACED)
-        return self._error(self._loss or ("it was released" if self._is_released else _REPLACED))
+        return self._error(self._loss or ("it was released" if self._is_released else "the parent process has acquired it"))
 
     def _keep_renewing(self) -> None:
         while self._await(_RENEW_AFTER_TTLS):
@@ -219,7 +226,7 @@ class Lock:
                 self._lose(_REPLACED)
             except Error as error:
                 self._renewal_error = f": {error}"
-                self._is_over.wait(_RETRY_PAUSE_S)
+                time.sleep(_RETRY_PAUSE_S)
             else:
                 with GUARD.lock:
                     if self.held:
@@ -235,7 +242,8 @@ class Lock:
         while self.held and self._remaining_s(ttls) > 0:
             if self._claim.connection.is_closed:
                 self._lose("its client was closed")
-            self._is_over.wait(min(self._remaining_s(ttls), _CLOCK_CHECK_INTERVAL_S))
+            # Before Python 3.11, the timeout of an Event follows the wall clock.
+            time.sleep(max(0.0, min(self._remaining_s(ttls), _CLOCK_CHECK_INTERVAL_S)))
         return self.held
 
     def _remaining_s(self, ttls: float) -> float:
@@ -243,9 +251,8 @@ class Lock:
 
     def _lose(self, why: str) -> None:
         with GUARD.lock:
-            if not self._is_over.is_set():
+            if not (self._loss or self._is_released):
                 self._loss = why
-                self._is_over.set()
                 self._lost.set()
 
     def _is_in_child(self) -> bool:

@@ -5,6 +5,7 @@ import contextlib
 import json
 import multiprocessing
 import os
+import subprocess
 import time
 import unittest
 from unittest import mock
@@ -14,7 +15,7 @@ from lamppost.connection import Connection
 from lamppost.failure import Code, Failure
 from lamppost.watch import Watch
 from servers import ServerTest, SharedPairTest, pair
-from tests.support.nodes import TIMEOUT_S, Node, reserve_port, wait_for
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, reserve_port, wait_for
 
 TTL_S = 1000
 
@@ -77,6 +78,21 @@ class LockTest(SharedPairTest):
         self.assertRaises(lamppost.LockLost, self.client.write, {self.key + "/x": "2"}, guard=lock)
         self.assertEqual(self.client.get(self.key + "/x"), "1")
         lock.release()
+
+    def test_no_block_begins_without_the_lock(self):
+        with self.lock() as lock:
+            self.assertRaises(RuntimeError, lock.__enter__)
+        self.assertRaises(RuntimeError, lock.__enter__)
+        lock = self.lock()
+        lock.release()
+        self.assertRaises(lamppost.LockLost, lock.__enter__)
+
+    def test_a_guard_with_a_long_name_is_not_mistaken_for_another_condition(self):
+        self.key += "ä" * 200
+        write = lambda: self.client.write({}, conditions={self.key + "/x": lamppost.If.PRESENT}, guard=lock)
+        with self.lock() as lock:
+            self.assertRaises(lamppost.ConditionFailed, write)
+        self.assertRaises(lamppost.LockLost, write)
 
     def test_contenders_take_turns_with_rising_tokens(self):
         tokens = []
@@ -218,6 +234,24 @@ class LockTest(SharedPairTest):
         process.start()
         process.join(TIMEOUT_S)
         self.assertEqual(process.exitcode, 0)
+
+    def test_contends_with_the_command(self):
+        command = [PROGRAMS.cli, "--node", self.replica.address, "--timeout", f"{TIMEOUT_S}s", "lock", self.key]
+        script = ["--", "sh", "-c", 'echo "$LAMPPOST_LOCK_TOKEN"; cat']
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with self.lock() as first:
+            impatient = self.enterContext(subprocess.Popen([*command, "--no-wait", "--", "true"]))
+            patient = self.enterContext(subprocess.Popen([*command, *script], **pipes))
+            wait_for("the command to give up", lambda: self.client.put(self.key, first.value) and impatient.poll())
+            self.assertEqual((impatient.returncode, patient.poll()), (75, None))
+        token = int(patient.stdout.readline())
+        self.assertIn(f"pid {patient.pid}", lamppost.lock_holder(self.client.get(self.key)))
+        waiter = self.start_waiter()
+        self.assertFalse(waiter.done())
+        patient.stdin.close()
+        with waiter.result(TIMEOUT_S) as last:
+            self.assertTrue(first.token < token < last.token)
+        self.assertEqual(patient.wait(TIMEOUT_S), 0)
 
 
 def fork_while_holding(address, key):
