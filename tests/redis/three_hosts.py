@@ -124,11 +124,11 @@ def wait_until_protected(*nodes):
 
 
 @contextlib.contextmanager
-def three_hosts(*options, has_witness=True, environment_of_a=None, environment_of_w=None):
+def three_hosts(*options, has_witness=True, environment_of_a=None, environment_of_b=None, environment_of_w=None):
     """Yields the primary A, its replica B, the witness W, and the router. Without has_witness, the nodes ignore W."""
     with Router() as router, Witness(router.add_host(), "W", environment=environment_of_w) as w, \
             DataNode(router.add_host(), "A", *options, environment=environment_of_a) as a, \
-            DataNode(router.add_host(), "B", *options) as b, logs_after_failure(a, b, w):
+            DataNode(router.add_host(), "B", *options, environment=environment_of_b) as b, logs_after_failure(a, b, w):
         for node, peer in (a, b), (b, a):
             node.options += ["--peers", peer.url]
             node.witness_url = w.url if has_witness else None

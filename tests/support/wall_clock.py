@@ -1,4 +1,4 @@
-"""A wall clock that a test can move ahead while servers run. wall_clock.cc is the other half."""
+"""A wall clock that a test can move ahead or back while servers run. wall_clock.cc is the other half."""
 
 import os
 import struct
