@@ -484,6 +484,61 @@ TEST_F(PairClientTest, AFailedConditionIsFinalEvenAfterAnAttemptThatMayStillArri
   }
 }
 
+TEST_F(PairClientTest, ReportsATakenLockToACallerWithItsOwnId) {
+  locking_.request_id = "mine";
+  const absl::Status taken = MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED", "taken");
+  network_.Add(taken);
+  EXPECT_EQ(pair_.Put("lock", TextValue("1"), locking_).outcome, Outcome::kFailed);
+  network_.Add(kRefused, Reach::kNotSent);
+  network_.Add(taken);
+  EXPECT_EQ(pair_.Put("lock", TextValue("1"), locking_).outcome, Outcome::kFailed);
+}
+
+TEST_F(PairClientTest, ACheckMakesABatchConditional) {
+  network_.shape = Shape::kCluster;
+  const v1::WriteOperation check = OnlyIf("lock", IfValue(TextValue("mine")));
+  EXPECT_EQ(KeyOf(check), "lock");
+  for (int i = 0; i < 2; ++i) network_.Add(kLost);
+  EXPECT_TRUE(pair_.Write({check}).ok());
+  EXPECT_EQ(TakeAttempts(), "1 1* 1* ");
+  EXPECT_EQ(ErrorReason(pair_.Write({OnlyIf("lock", IfValue(TextValue("\xff")))}).status), "VALUE_NOT_UTF8");
+}
+
+TEST_F(PairClientTest, EveryCallSkipsAWitnessWithoutADelay) {
+  network_.witnesses = {1};
+  const auto fresh = [this] { return Client(OptionsFor({1, 2}), network_.Environment()); };
+  EXPECT_TRUE(fresh().Get("x").ok());
+  EXPECT_TRUE(fresh().Increment("x", 1).ok());
+  EXPECT_TRUE(fresh().Increment("x", 1, {.timeout_ms = 1000, .request_id = "mine"}).ok());
+  EXPECT_TRUE(fresh().Status().response.has_pair());
+  EXPECT_EQ(TakeAttempts(), "1 2 1 2 1 2 1 2 ");
+  EXPECT_THAT(network_.time->sleeps_ms, ::testing::Each(0));
+}
+
+TEST_F(PairClientTest, AsksTheNodeBehindAWitnessForItsShape) {
+  network_.witnesses = {2};
+  network_.Add(kLost);
+  EXPECT_TRUE(Client(OptionsFor({1, 2, 3}), network_.Environment()).Increment("x", 1).ok());
+  EXPECT_EQ(TakeAttempts(), "1 2* 3* ");
+}
+
+TEST_F(PairClientTest, FailsAtOnceIfEveryAddressIsAWitness) {
+  network_.witnesses = {1, 2};
+  for (const char* id : {"", "mine"}) {
+    const auto result = pair_.Increment("x", 1, {.timeout_ms = 10'000, .request_id = id});
+    EXPECT_EQ(ErrorReason(result.status), "NODE_IS_WITNESS");
+    EXPECT_EQ(result.outcome, Outcome::kFailed);
+    EXPECT_EQ(result.attempts, 2);
+  }
+  EXPECT_TRUE(client_.Status().response.is_witness()) << "an operator can inspect a witness";
+}
+
+TEST_F(PairClientTest, AWitnessDoesNotHideTheErrorOfANode) {
+  network_.witnesses = {2};
+  for (int i = 0; i < 16; ++i) network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_EQ(ErrorReason(pair_.Get("x", {.timeout_ms = 1'000'000}).status), "NOT_CONNECTED");
+}
+
 TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {
   const ClientOptions options = OptionsFor({1, 2, 3});
   Client client(options, network_.Environment());

@@ -6,6 +6,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -58,7 +59,8 @@ struct FakeNetwork {
   std::map<std::string, v1::GetResponse> value_pages;  // By their page token.
   v1::ExpireRequest last_expire;
   Shape shape = Shape::kCluster;  // The question about it is not part of the script. kUnknown: it fails.
-  v1::Session answered_session;   // Sent with every answer.
+  std::set<int> witnesses;  // Their ports. They answer Status, and refuse other calls outside of the script.
+  v1::Session answered_session;  // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
 
   void Add(absl::Status status, Reach reach = Reach::kSent, int64_t takes_ms = 0) {
@@ -70,6 +72,7 @@ struct FakeNetwork {
 
   AttemptEnd Attempt(SeenAttempt attempt) {
     seen.push_back(std::move(attempt));
+    if (witnesses.contains(seen.back().port) && seen.back().method != "Status") return {WitnessRefusal("W")};
     if (script.empty()) return {absl::OkStatus(), Reach::kSent, std::nullopt};
     ScriptedEnd next = std::move(script.front());
     script.pop_front();
@@ -135,7 +138,8 @@ class FakeStub final : public NodeStub {
   }
   AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
                     v1::StatusResponse* response) override {
-    if (network_->shape == Shape::kPair) response->mutable_pair();
+    response->set_is_witness(network_->witnesses.contains(port_));
+    if (network_->shape == Shape::kPair && !response->is_witness()) response->mutable_pair();
     if (!request.has_clock()) return {network_->shape == Shape::kUnknown ? kRefused : absl::OkStatus()};
     return network_->Attempt({port_, "Status", "", request.clock().counter(), timeout_ms});
   }
