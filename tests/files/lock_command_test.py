@@ -101,6 +101,16 @@ class LockCommandTest(CommandTest):
         nodes.wait_for("the release", lambda: not self.is_taken())
         self.assertFalse(is_running(group))
 
+    def test_also_ends_a_group_that_the_command_has_started_but_no_daemon(self):
+        holder = self.lock("""timeout 600 sh -c 'echo $PPID; exec sleep 600' & read line
+                              setsid sh -c 'echo $$; exec sleep 600 >&- 2>&-' & read line""")
+        group = int(holder.stdout.readline())
+        print(file=holder.stdin, flush=True)
+        daemon = int(holder.stdout.readline())
+        self.addCleanup(os.kill, daemon, signal.SIGKILL)
+        self.finish(holder, 1)
+        self.assertEqual((is_running(group), is_running(daemon)), (False, True))
+
     def test_a_deleted_lock_sends_sigterm_first(self):
         holder = self.lock("trap 'echo stopping; exit' TERM; lamppost del $LAMPPOST_LOCK_NAME; sleep 600 & wait",
                            "--ttl", "15s")
@@ -166,8 +176,10 @@ class TerminalTest(CommandTest):
                 self.type("\x04echo code$?\n", "code0")
 
     def test_ctrl_c_ends_a_loop(self):
-        loop = f"while :; do lamppost lock {self.name} -- sh -c \"echo \\$((6 * 7)); exec sleep 600\"; done"
-        for line in loop, f"bash -c '{loop}'":
+        loop = f'while :; do lamppost lock {self.name} -- sh -c "%s; exec sleep 600"; done'
+        answer = r"echo \$((6 * 7))"
+        # The last command takes the terminal from its script.
+        for line in loop % answer, f"bash -c '{loop % answer}'", f"bash -c '{loop % ('stty sane; ' + answer)}'":
             self.type(line + "\n", "42\r")
             self.type("\x03", "> ")
             self.assertFalse(self.is_taken())

@@ -1,6 +1,7 @@
 #include "clients/cli/arguments/arguments.h"
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <map>
 #include <memory>
 #include <tuple>
@@ -170,6 +171,7 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
 namespace {
 
 constexpr char kDefaultNode[] = "127.0.0.1:8000";
+constexpr char kMisplacedCommand[] = "the command must follow --: lamppost lock NAME -- COMMAND";
 constexpr char kWriteFooter[] =
     R"(A line sets, increments or deletes a key, or changes its expiry:
   {"key":"x","value":"10","ttl":"60s"}
@@ -665,6 +667,20 @@ std::vector<std::string> ParsedVerbs(const CLI::App& app) {
   return words;
 }
 
+// For the lock command, returns the position of the first --, and otherwise argc. CLI11 must not get the
+// words from there on, because it would interpret some of them, such as {}.
+int CountOwnWords(int argc, const char* const* argv) {
+  const int dashes = static_cast<int>(std::find(argv, argv + argc, std::string("--")) - argv);
+  if (dashes == argc) return argc;
+  RawArguments raw;
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
+  try {
+    ParseVerbatim(app.get(), dashes, argv);
+  } catch (const CLI::ParseError&) {  // The caller parses the words again.
+  }
+  return app->got_subcommand("lock") ? dashes : argc;
+}
+
 // Rejects --node for commands that use --server, and vice versa. Otherwise the command would silently use
 // another address than the user has typed. The environment may set both, and is not checked.
 absl::Status CheckDestination(const CLI::App& app, Verb verb) {
@@ -762,7 +778,7 @@ absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
 }
 
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb,
-                      const std::vector<std::string>& words, const HostDefaults& defaults) {
+                      const HostDefaults& defaults) {
   static const auto* const kCommands = new std::map<std::string, Verb>{{"put", Verb::kPut},
                                                                        {"get", Verb::kGet},
                                                                        {"del", Verb::kDelete},
@@ -828,8 +844,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
     if (choice == NodeChoice::kDefault) arguments.peers_of_host = defaults.peers;
   }
   if (arguments.verb == Verb::kLock) {
-    if (const auto status = CheckLockArguments(words, &raw.lock); !status.ok())
-      return UsageError(status.message());
+    if (const auto status = CheckLockArguments(&raw.lock); !status.ok()) return UsageError(status.message());
     arguments.lock = std::move(raw.lock.arguments);
     // The holder must outlast the node of its host.
     arguments.nodes.insert(arguments.nodes.end(), arguments.peers_of_host.begin(),
@@ -899,8 +914,13 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
 ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefaults& defaults) {
   RawArguments raw;
   const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
+  const int own_words = CountOwnWords(argc, argv);
+  if (own_words < argc) raw.lock.arguments.command.assign(argv + own_words + 1, argv + argc);
+  const auto has_misplaced_command = [&] {
+    return own_words == argc - 1 || app->get_subcommand("lock")->count("COMMAND") > 0;
+  };
   try {
-    ParseVerbatim(app.get(), argc, argv);
+    ParseVerbatim(app.get(), own_words, argv);
   } catch (const CLI::CallForHelp&) {
     return Help(ParsedVerbs(*app));
   } catch (const CLI::CallForVersion& version) {
@@ -908,15 +928,17 @@ ParsedArguments ParseArguments(int argc, const char* const* argv, const HostDefa
     parsed.output = absl::StrCat(version.what(), "\n");
     return parsed;
   } catch (const CLI::ParseError& error) {
+    if (has_misplaced_command()) return UsageError(kMisplacedCommand);
     if (ParsedVerbs(*app) == std::vector<std::string>{"set"})  // As users of Redis type it.
       return UsageError("set needs add, get or del, for the members of a set (did you mean put?)");
     return UsageError(WithoutMarks(DescribeUsageError(*app, error, Synonyms())));
   }
+  if (has_misplaced_command()) return UsageError(kMisplacedCommand);
   const CLI::App* verb = app->get_subcommands()[0];
   if (verb->get_name() == "help") return Help(raw.help_topic);
   if (verb->get_name() == "completion") return Completion(raw.shell);
   const std::string name = verb->get_name();
-  return Check(*app, std::move(raw), name, {argv + 1, argv + argc}, defaults);
+  return Check(*app, std::move(raw), name, defaults);
 }
 
 }  // namespace lamppost::cli

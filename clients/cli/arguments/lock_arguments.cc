@@ -1,7 +1,6 @@
 #include "clients/cli/arguments/lock_arguments.h"
 
 #include <CLI/CLI.hpp>
-#include <algorithm>
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
@@ -18,18 +17,6 @@ constexpr char kLockFooter[] =
     "LAMPPOST_LOCK_VALUE, which the option --guard of put, del and write uses.\n"
     "Exit codes: that of COMMAND, 75 not acquired, 76 lost.";
 
-// CLI11 has only counted the words of the command, because it would interpret some of them, such as {}.
-absl::Status TakeCommand(const std::vector<std::string>& words, LockArguments* arguments) {
-  const auto dashes = std::ranges::find(words, "--");
-  if (dashes == words.end() && arguments->command.empty()) return absl::OkStatus();
-  const size_t count = dashes == words.end() ? 0 : words.end() - dashes - 1;
-  if (count == 0 || count != arguments->command.size())
-    return absl::InvalidArgumentError("the command must follow --: lamppost lock NAME -- COMMAND");
-  arguments->command.assign(dashes + 1, words.end());
-  arguments->options.description = arguments->command[0];  // Its arguments may contain secrets.
-  return absl::OkStatus();
-}
-
 }  // namespace
 
 void AddLockVerb(CLI::App* app, RawLockArguments* raw) {
@@ -37,8 +24,7 @@ void AddLockVerb(CLI::App* app, RawLockArguments* raw) {
   lock->add_option("NAME", raw->arguments.name, "The key of the lock")->required();
   lock->add_option("COMMAND", "After --: the command and its arguments [hold the lock until interrupted]")
       ->expected(1, -1)
-      ->allow_extra_args()
-      ->each([raw](const std::string& word) { raw->arguments.command.push_back(word); });
+      ->allow_extra_args();
   lock->add_option_function<std::string>(
           "--ttl", [raw](const std::string& ttl) { raw->ttl = ttl; },
           "Let a waiter take over after DURATION without a renewal; the default outlasts a fail-over [30s]")
@@ -57,21 +43,23 @@ void AddLockVerb(CLI::App* app, RawLockArguments* raw) {
   lock->footer(kLockFooter);
 }
 
-absl::Status CheckLockArguments(const std::vector<std::string>& words, RawLockArguments* raw) {
+absl::Status CheckLockArguments(RawLockArguments* raw) {
   client::LockOptions& options = raw->arguments.options;
   if (raw->ttl) {
-    const absl::StatusOr<int64_t> ttl_ms = ParseDurationMs(*raw->ttl);
+    const absl::StatusOr<int64_t> ttl_ms = ParseNewTtlMs(*raw->ttl);
     if (!ttl_ms.ok()) return absl::InvalidArgumentError(absl::StrCat("--ttl: ", ttl_ms.status().message()));
     if (*ttl_ms < client::kLockTtlMsMin) return absl::InvalidArgumentError("--ttl: a lock needs at least 1s");
     options.ttl_ms = *ttl_ms;
   }
   if (raw->wait) {
-    const absl::StatusOr<int64_t> wait_ms = ParseDurationMs(*raw->wait);
+    const absl::StatusOr<int64_t> wait_ms = ParseNewTtlMs(*raw->wait);
     if (!wait_ms.ok())
       return absl::InvalidArgumentError(absl::StrCat("--wait: ", wait_ms.status().message()));
     options.wait_ms = *wait_ms;
   }
-  return TakeCommand(words, &raw->arguments);
+  // The arguments of the command may contain secrets.
+  if (!raw->arguments.command.empty()) options.description = raw->arguments.command[0];
+  return absl::OkStatus();
 }
 
 absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment() {

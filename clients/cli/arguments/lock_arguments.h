@@ -35,11 +35,11 @@ struct RawLockArguments {
   LockArguments arguments;
 };
 
-// Adds the command. `raw` must outlive the app.
+// Adds the command. `raw` must outlive the app. The caller sets raw->arguments.command.
 void AddLockVerb(CLI::App* app, RawLockArguments* raw);
 
-// Completes raw->arguments, or returns INVALID_ARGUMENT. `words`: the whole command line.
-absl::Status CheckLockArguments(const std::vector<std::string>& words, RawLockArguments* raw);
+// Completes raw->arguments, or returns INVALID_ARGUMENT.
+absl::Status CheckLockArguments(RawLockArguments* raw);
 
 // Returns the check of the lock that the variables name, or INVALID_ARGUMENT if they are missing.
 absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment();

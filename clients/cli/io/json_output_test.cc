@@ -237,7 +237,7 @@ TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
       error(R"({"key":"x","value":"1","lifetime":"60s"})"),
       "unknown member \"lifetime\"; allowed members: key, value, data, map, set, delta, put, add, "
       "remove, increment, ttl, expires_at, event, renew, if_no_expiry, if_absent, if_present, if_version, "
-      "type, elements, stream, append");
+      "if_value, type, elements, stream, append");
   for (const char* printed :
        {R"({"key":"x","found":true,"value":"1","version":{"counter":1},"clock":2,"node":"h:1"})",
         R"({"event":"put","key":"x","value":"1","version":{"counter":1}})"}) {

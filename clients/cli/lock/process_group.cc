@@ -7,9 +7,16 @@
 
 #include <cerrno>
 #include <csignal>
+#include <filesystem>
+#include <map>
+#include <set>
+#include <sstream>
+#include <system_error>
 
+#include "absl/strings/numbers.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "clients/cli/io/files.h"
 #include "clients/cli/io/program.h"
 
 namespace lamppost::cli {
@@ -27,6 +34,43 @@ bool TieToPipe(const int (&fds)[2]) {
   return true;
 }
 
+// Returns the groups of all descendants of this process in its session, except its own group.
+std::set<pid_t> GroupsOfDescendants() {
+  std::error_code error;
+  // The folder may be missing, or belong to another namespace.
+  if (std::filesystem::read_symlink("/proc/self", error) != std::to_string(getpid())) return {};
+  struct Child {
+    pid_t id = 0;
+    pid_t group = 0;
+  };
+  std::multimap<pid_t, Child> children;  // By their parent.
+  for (std::filesystem::directory_iterator it("/proc", error), end; it != end; it.increment(error)) {
+    Child child;
+    if (!absl::SimpleAtoi(it->path().filename().string(), &child.id) || getsid(child.id) != getsid(0))
+      continue;
+    const std::string stat = ReadFile(it->path() / "stat").value_or("");
+    std::istringstream fields(stat.substr(stat.rfind(')') + 1));  // The name can contain anything.
+    char state = 0;
+    pid_t parent = 0;
+    if (fields >> state >> parent >> child.group) children.emplace(parent, child);
+  }
+  std::set<pid_t> groups;
+  for (std::vector<pid_t> parents = {getpid()}; !parents.empty();) {
+    const auto node = children.extract(parents.back());
+    if (node.empty()) {
+      parents.pop_back();
+      continue;
+    }
+    parents.push_back(node.mapped().id);
+    if (node.mapped().group > 1 && node.mapped().group != getpgrp()) groups.insert(node.mapped().group);
+  }
+  return groups;
+}
+
+bool IsEmptyGroup(pid_t group) {
+  return kill(-group, 0) != 0 && errno == ESRCH;
+}
+
 // Delivers a pending signal that all threads block.
 void DeliverPending(int signal) {
   sigset_t set;
@@ -39,7 +83,12 @@ void DeliverPending(int signal) {
 }  // namespace
 
 ProcessGroup::~ProcessGroup() {
-  if (IsInForeground(id_)) tcsetpgrp(terminal_fd_, getpgrp());
+  const pid_t foreground = needs_terminal_ ? tcgetpgrp(terminal_fd_) : -1;
+  if (foreground > 1 && (foreground == id_ || IsEmptyGroup(foreground))) {
+    tcsetpgrp(terminal_fd_, getpgrp());
+    if (wait_status_ && WIFSIGNALED(*wait_status_) && WTERMSIG(*wait_status_) == SIGINT && !has_sent_sigint_)
+      kill(0, SIGINT);
+  }
   for (const int fd : {terminal_fd_, lifeline_fds_[0], lifeline_fds_[1]}) {
     if (fd >= 0) close(fd);
   }
@@ -83,8 +132,12 @@ int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string>
   return error;
 }
 
-void ProcessGroup::Signal(int signal) const {
-  if (!has_ended_) kill(-id_, signal);
+void ProcessGroup::Signal(int signal) {
+  if (signal == SIGINT) has_sent_sigint_ = true;
+  if (!is_group_empty_) kill(-id_, signal);
+  for (const pid_t group : GroupsOfDescendants()) {
+    if (group != id_) kill(-group, signal);
+  }
 }
 
 void ProcessGroup::Update() {
@@ -97,7 +150,8 @@ void ProcessGroup::Update() {
       wait_status_ = status;
     }
   }
-  if (wait_status_ && kill(-id_, 0) != 0 && errno == ESRCH) has_ended_ = true;
+  if (wait_status_ && IsEmptyGroup(id_)) is_group_empty_ = true;
+  has_ended_ = is_group_empty_ && GroupsOfDescendants().empty();
 }
 
 // | the program stops                         | then                                     |

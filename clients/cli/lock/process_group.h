@@ -1,5 +1,8 @@
 // Runs a program in a process group of its own, which cannot outlive this process.
 //
+// Descendants such as timeout(1) start further groups. Signal and has_ended cover these, too, but they
+// survive if this process is killed. A daemon, which starts a new session, is left alone.
+//
 // The program has the standard streams of this process. For the user's shell, the two are one job: the group
 // gets the terminal when it needs it, and if the terminal stops the program, this process stops, too.
 //
@@ -19,17 +22,18 @@ namespace lamppost::cli {
 class ProcessGroup {
  public:
   ProcessGroup() = default;
-  // Kills the remaining processes, and takes the terminal back.
+  // Kills the rest of the group, and takes the terminal back. If Ctrl-C has reached only the program,
+  // passes it on to the group of this process, such as a script.
   ~ProcessGroup();
   ProcessGroup(const ProcessGroup&) = delete;
   ProcessGroup& operator=(const ProcessGroup&) = delete;
 
   // Finds the program in PATH, and starts it with these blocked signals. Returns 0 or an error number. Call
   // it once, and the other methods only after it has succeeded.
-  // REQUIRES: all threads block SIGTSTP and SIGTTOU.
+  // REQUIRES: all threads block SIGTSTP and SIGTTOU, and SIGINT unless it is ignored.
   int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
 
-  void Signal(int signal) const;
+  void Signal(int signal);
   // Collects the processes that have ended. Call it after each SIGCHLD. If the terminal has stopped the
   // program, this stops the whole group and this process, and returns when the shell continues the job. The
   // group then stays stopped until Resume.
@@ -50,9 +54,11 @@ class ProcessGroup {
   int terminal_fd_ = -1;
   int lifeline_fds_[2] = {-1, -1};  // A pipe; see TieToPipe.
   std::optional<int> wait_status_;
+  bool is_group_empty_ = false;  // Another group may then get its id.
   bool has_ended_ = false;
   bool needs_terminal_ = false;
   bool is_stopped_ = false;
+  bool has_sent_sigint_ = false;
 };
 
 }  // namespace lamppost::cli
