@@ -120,6 +120,7 @@ check_output() {
 
 ran=0
 ln -s "$PWD/proto" "$work/proto"
+mkdir "$work/dist" && ln -s "$cli" "$work/dist/lamppost" # For a command that runs another one.
 # A copy, because pip builds in the folder of the sources.
 if [ -d clients/python ]; then cp -rL --parents clients/python "$work"; fi
 for page in "$@"; do
