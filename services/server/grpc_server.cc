@@ -1,6 +1,5 @@
 #include "services/server/grpc_server.h"
 
-#include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/resource_quota.h>
 #include <grpcpp/security/server_credentials.h>
@@ -20,17 +19,12 @@
 #include "services/common/resources.h"
 #include "services/security/gate.h"
 #include "services/server/grpc_relay.h"
+#include "services/server/reflection.h"
 #include "third_party/compat/grpc.h"
 
 namespace lamppost {
 namespace {
 
-// Current gRPC also serves v1. With gRPC 1.51, clients that try v1 first fall back to this version.
-constexpr char kReflection[] = "grpc.reflection.v1alpha.ServerReflection";
-
-// Limits reflection to 15 concurrent streams. gRPC uses a thread for each of them, and one to accept the
-// next. Further streams get RESOURCE_EXHAUSTED. All other services use callbacks.
-constexpr int kThreadsMax = 16;
 constexpr int kReadBytesMax = 256 << 10;  // Read from a connection at once.
 constexpr uint64_t kLittleMemoryBytes = uint64_t{1} << 30;
 constexpr int kHandshakeMs = 10'000;
@@ -62,11 +56,7 @@ void SetLimits(const ServerOptions& options, grpc::ServerBuilder* builder) {
   grpc::ResourceQuota quota("server");
   // At its quota, gRPC cancels any stream, even that of a member. So the guard must act long before.
   quota.Resize(4 * options.process_bytes_max);
-  quota.SetMaxThreads(kThreadsMax);
   builder->SetResourceQuota(quota);
-  builder->SetSyncServerOption(grpc::ServerBuilder::NUM_CQS, 1);
-  builder->SetSyncServerOption(grpc::ServerBuilder::MIN_POLLERS, 1);
-  builder->SetSyncServerOption(grpc::ServerBuilder::MAX_POLLERS, 1);
 }
 
 // Adapts a shared factory, because gRPC wants to own its factories.
@@ -128,18 +118,19 @@ class FunctionAcceptor : public grpc::experimental::ExternalConnectionAcceptor {
 }  // namespace
 
 std::vector<std::string> ServiceNames(const ServerOptions& options) {
-  std::vector<std::string> names = {grpc::health::v1::Health::service_full_name(), kReflection};
+  std::vector<std::string> names = ReflectionService::Names();
+  names.push_back(grpc::health::v1::Health::service_full_name());
   for (const ServedService& served : options.services) names.push_back(served.full_name);
   return names;
 }
 
 Server::Server(ServerOptions options)
     : options_(std::move(options)),
-      health_(options_.health),
       guard_(GuardOptions(options_)),
       unread_answers_(std::make_shared<UnreadAnswers>(
           std::make_shared<BufferBudget>(options_.process_bytes_max / 4),
-          [this](const std::string& peer, const std::string& why) { guard_.Close(peer, why); })) {
+          [this](const std::string& peer, const std::string& why) { guard_.Close(peer, why); })),
+      reflection_(std::make_unique<ReflectionService>(ServiceNames(options_), unread_answers_)) {
   // Set here and not in Start, so that changes that the owner makes in between are kept.
   for (const std::string& name : ServiceNames(options_)) health_.Set(name, ServingState::kServing);
   health_.Set("", options_.initial_state);
@@ -167,15 +158,13 @@ Listener::Acceptor Server::Relayed(Listener::Acceptor inner, Transport transport
 }
 
 void Server::Build() {
-  // Global, and may be called any number of times.
-  grpc::reflection::InitProtoReflectionServerBuilderPlugin();
-
   grpc::ServerBuilder builder;
   SetLimits(options_, &builder);
   SetKeepalive(options_, &builder);
   SetInterceptors(options_, &builder);
   for (const ServedService& served : options_.services) builder.RegisterService(served.service);
   builder.RegisterService(&health_);
+  reflection_->Register(&builder);
   Listener::Acceptor acceptor = builder.experimental().AddExternalConnectionAcceptor(
       grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD,
       grpc::InsecureServerCredentials());
@@ -233,7 +222,7 @@ absl::Status Server::Start() {
   absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open(options_.listen, &guard_);
   if (!listener.ok()) return listener.status();
   listener_ = *std::move(listener);
-  // This setting is global, too. Debian's Abseil searches for lock cycles at every lock, which only tests
+  // This setting is global. Debian's Abseil searches for lock cycles at every lock, which only tests
   // need.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   grpc::EnableDefaultHealthCheckService(false);

@@ -31,6 +31,7 @@
 namespace lamppost {
 
 class GrpcRelay;
+class ReflectionService;
 
 struct ServedService {
   grpc::Service* service;  // Must outlive the Server.
@@ -61,16 +62,15 @@ struct ServerOptions {
   size_t http_body_bytes_max = kConnectBodyBytesMax;  // The same for HTTP.
   uint64_t process_bytes_max = uint64_t{1} << 40;     // Resident memory; see connection_guard.h.
   int streams_per_connection_max = 1024;              // Concurrent calls. Further ones wait at the client.
-  HealthLimits health;
-  int keepalive_time_ms = 10'000;           // A silent connection is pinged after this time
-  int keepalive_timeout_ms = 5'000;         // and dropped after this time without an answer.
-  int client_ping_interval_min_ms = 5'000;  // Clients that ping more often are disconnected.
+  int keepalive_time_ms = 10'000;                     // A silent connection is pinged after this time
+  int keepalive_timeout_ms = 5'000;                   // and dropped after this time without an answer.
+  int client_ping_interval_min_ms = 5'000;            // Clients that ping more often are disconnected.
 };
 
 // Returns the full names of all services of such a server, the built-in ones included.
 std::vector<std::string> ServiceNames(const ServerOptions& options);
 
-// Serves grpc.health.v1.Health and reflection (grpc.reflection.v1alpha) besides the given services.
+// Serves grpc.health.v1.Health and reflection (reflection.h) besides the given services.
 //
 // Thread-safe, except that Start comes first and is called once.
 class Server {
@@ -115,6 +115,7 @@ class Server {
   std::vector<int> ports_;
   ConnectionGuard guard_;
   const std::shared_ptr<UnreadAnswers> unread_answers_;
+  const std::unique_ptr<ReflectionService> reflection_;
   std::unique_ptr<Listener> listener_;
   std::unique_ptr<PlainTextRefusal> plain_text_refusal_;
   std::unique_ptr<HttpGateway> http_;

@@ -1,8 +1,6 @@
 #include "services/server/grpc_server.h"
 
 #include <gmock/gmock.h>
-#include <google/protobuf/descriptor.h>
-#include <google/protobuf/message.h>
 #include <google/protobuf/text_format.h>
 #include <grpcpp/create_channel.h>
 #include <grpcpp/impl/client_unary_call.h>
@@ -21,6 +19,7 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
+#include "reflection_v1alpha.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/server/library_messages.h"
 #include "tests/integration/testing/ports.h"
@@ -39,8 +38,12 @@ Address At(const std::string& host, int port) {
   return Address{AddressScheme::kNone, host, port};
 }
 
+// Each channel has a connection of its own.
 std::shared_ptr<grpc::Channel> ChannelTo(const Server& server) {
-  return grpc::CreateChannel(absl::StrCat("127.0.0.1:", server.port()), grpc::InsecureChannelCredentials());
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  return grpc::CreateCustomChannel(absl::StrCat("127.0.0.1:", server.port()),
+                                   grpc::InsecureChannelCredentials(), arguments);
 }
 
 // Serves the method /test.Slow/Call, which answers once it is released.
@@ -80,22 +83,18 @@ grpc::Status CallSlow(const std::shared_ptr<grpc::Channel>& channel, HealthCheck
       &context, HealthCheckRequest(), response);
 }
 
-// A reflection stream. gRPC installs no header for its messages, so requests and responses are text.
+// A reflection stream whose requests and responses are text.
 class ReflectionStream {
  public:
-  explicit ReflectionStream(std::shared_ptr<grpc::Channel> channel)
-      : channel_(std::move(channel)),
-        stream_(grpc::internal::ClientReaderWriterFactory<Message, Message>::Create(
-            channel_.get(),
-            grpc::internal::RpcMethod("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
-                                      grpc::internal::RpcMethod::BIDI_STREAMING),
-            &context_)) {}
+  explicit ReflectionStream(const std::shared_ptr<grpc::Channel>& channel)
+      : stream_(
+            grpc::reflection::v1alpha::ServerReflection::NewStub(channel)->ServerReflectionInfo(&context_)) {}
 
   // Returns the response, or "" if the stream has ended.
   std::string Query(const std::string& text) {
-    const std::unique_ptr<Message> request = NewMessage("grpc.reflection.v1alpha.ServerReflectionRequest");
-    EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, request.get())) << text;
-    stream_->Write(*request);
+    Request request;
+    EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &request)) << text;
+    stream_->Write(request);
     return Read();
   }
   grpc::Status WaitForTheEnd() {
@@ -105,21 +104,16 @@ class ReflectionStream {
   }
 
  private:
-  using Message = google::protobuf::Message;
+  using Request = grpc::reflection::v1::ServerReflectionRequest;
+  using Response = grpc::reflection::v1::ServerReflectionResponse;
 
-  static std::unique_ptr<Message> NewMessage(const std::string& type) {
-    const auto* descriptor = google::protobuf::DescriptorPool::generated_pool()->FindMessageTypeByName(type);
-    return std::unique_ptr<Message>(
-        google::protobuf::MessageFactory::generated_factory()->GetPrototype(descriptor)->New());
-  }
   std::string Read() {
-    const std::unique_ptr<Message> response = NewMessage("grpc.reflection.v1alpha.ServerReflectionResponse");
-    return stream_->Read(response.get()) ? response->DebugString() : "";
+    Response response;
+    return stream_->Read(&response) ? response.DebugString() : "";
   }
 
-  std::shared_ptr<grpc::Channel> channel_;
   grpc::ClientContext context_;
-  std::unique_ptr<grpc::ClientReaderWriter<Message, Message>> stream_;
+  std::unique_ptr<grpc::ClientReaderWriter<Request, Response>> stream_;
 };
 
 // Any client can make Protocol Buffers log a message for every request.
@@ -173,24 +167,33 @@ TEST(Server, ReflectionDescribesTheServices) {
                 HasSubstr("file_descriptor_proto"))
         << symbol;
   }
-  EXPECT_THAT(reflection_stream.Query("file_containing_symbol: 'no.Such'"), HasSubstr("error_response"));
+  EXPECT_THAT(reflection_stream.Query("file_by_filename: 'reflection_v1alpha.proto'"),
+              HasSubstr("ListServiceResponse"))
+      << "the answer must include the imported files";
+  EXPECT_THAT(reflection_stream.Query("all_extension_numbers_of_type: 'grpc.health.v1.HealthCheckRequest'"),
+              HasSubstr("base_type_name"));
+  for (const char* query : {"file_containing_symbol: 'no.Such'", "file_by_filename: 'no.proto'",
+                            "file_containing_extension {containing_type: 'no.Such'}",
+                            "all_extension_numbers_of_type: 'no.Such'", ""}) {
+    EXPECT_THAT(reflection_stream.Query(query), HasSubstr("error_response")) << query;
+  }
+  EXPECT_EQ(reflection_stream.Query(absl::StrCat("host: '", std::string(5000, 'x'), "'")), "");
+  EXPECT_EQ(reflection_stream.WaitForTheEnd().error_code(), grpc::StatusCode::INVALID_ARGUMENT);
 }
 
-// Each stream uses a thread, and needs no credentials.
-TEST(Server, LimitsReflectionStreams) {
+// grpcurl keeps its stream open for as long as it runs.
+TEST(Server, OpenReflectionStreamsLockOutOnlyTheirOwnConnection) {
   Server server((ServerOptions()));
   ASSERT_TRUE(server.Start().ok());
-  const auto channel = ChannelTo(server);
   std::vector<std::unique_ptr<ReflectionStream>> streams;
-  for (int i = 0; i < 15; ++i) {
-    streams.push_back(std::make_unique<ReflectionStream>(channel));
-    ASSERT_NE(streams.back()->Query("list_services: ''"), "") << i;
+  for (int connection = 0; connection < 25; ++connection) {
+    const auto channel = ChannelTo(server);
+    for (int i = 0; i < StreamSlots::kOfConnectionMax; ++i) {
+      streams.push_back(std::make_unique<ReflectionStream>(channel));
+      ASSERT_NE(streams.back()->Query("list_services: ''"), "") << streams.size();
+    }
+    EXPECT_EQ(ReflectionStream(channel).WaitForTheEnd().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
   }
-  EXPECT_EQ(ReflectionStream(channel).WaitForTheEnd().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
-  grpc::ClientContext context;
-  HealthCheckResponse response;
-  EXPECT_TRUE(Health::NewStub(channel)->Check(&context, HealthCheckRequest(), &response).ok())
-      << "other services must still be served";
 }
 
 TEST(Server, DrainReportsNotServingAndEndsHealthStreams) {

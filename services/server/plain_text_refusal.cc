@@ -1,12 +1,10 @@
 #include "services/server/plain_text_refusal.h"
 
 #include <grpcpp/generic/async_generic_service.h>
-#include <grpcpp/impl/server_builder_option.h>
 #include <grpcpp/resource_quota.h>
 #include <grpcpp/security/server_credentials.h>
 
 #include <chrono>
-#include <vector>
 
 namespace lamppost {
 namespace {
@@ -17,15 +15,6 @@ constexpr int kRefusalThreadsMax = 4;
 constexpr int kStreamsMax = 16;
 constexpr int kIdleMs = 10'000;  // Also for the handshake.
 constexpr int kAgeMs = 60'000;
-
-// Leaves out gRPC's reflection, which is a plugin of every server once it is linked in.
-class WithoutPlugins : public grpc::ServerBuilderOption {
- public:
-  void UpdateArguments(grpc::ChannelArguments*) override {}
-  void UpdatePlugins(std::vector<std::unique_ptr<grpc::ServerBuilderPlugin>>* plugins) override {
-    plugins->clear();
-  }
-};
 
 class Refused : public grpc::ServerGenericBidiReactor {
  public:
@@ -53,7 +42,6 @@ PlainTextRefusal::PlainTextRefusal(RefuseFn refuse) : service_(std::make_unique<
   quota.Resize(kMemoryBytesMax);
   quota.SetMaxThreads(kRefusalThreadsMax);
   builder.SetResourceQuota(quota);
-  builder.SetOption(std::make_unique<WithoutPlugins>());
   builder.AddChannelArgument(GRPC_ARG_SERVER_HANDSHAKE_TIMEOUT_MS, kIdleMs);
   builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kStreamsMax);
   builder.AddChannelArgument(GRPC_ARG_MAX_CONNECTION_IDLE_MS, kIdleMs);

@@ -1,10 +1,12 @@
 #include "services/server/standard_services.h"
 
 #include <cassert>
+#include <memory>
 #include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
@@ -43,9 +45,12 @@ grpc::Status ShuttingDown() {
                                          "the server is shutting down", kRetryDelayMs));
 }
 
-grpc::Status TooMany(absl::string_view message) {
-  return ToGrpcStatus(MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyWatchers,
-                                         message, kRetryDelayMs));
+grpc::Status TooManyWatchers() {
+  return ToGrpcStatus(
+      MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyWatchers,
+                         absl::StrCat("this connection already has ", StreamSlots::kOfConnectionMax,
+                                      " health watches; end one, or use another connection"),
+                         kRetryDelayMs));
 }
 
 using RefusedWatch = RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>;
@@ -56,8 +61,8 @@ using RefusedWatch = RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>;
 // reaction inside StartWrite or Finish, so both may be called with the service's mutex held.
 class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
  public:
-  Watcher(HealthService* service, std::string name, std::string host)
-      : service_(service), name_(std::move(name)), host_(std::move(host)) {}
+  Watcher(HealthService* service, std::string name, std::shared_ptr<void> slot)
+      : service_(service), name_(std::move(name)), slot_(std::move(slot)) {}
 
   const std::string& name() const { return name_; }
 
@@ -89,8 +94,7 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteB
     {
       absl::MutexLock lock(&service_->mu_);
       service_->watchers_.erase(this);
-      const auto of_host = service_->watchers_of_host_.find(host_);
-      if (--of_host->second == 0) service_->watchers_of_host_.erase(of_host);
+      slot_.reset();
     }
     delete this;
   }
@@ -114,7 +118,7 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteB
 
   HealthService* const service_;
   const std::string name_;
-  const std::string host_;
+  std::shared_ptr<void> slot_;
   grpc::ByteBuffer response_;  // Unchanged while writing_.
   std::optional<State> wanted_;
   std::optional<State> sent_;
@@ -124,7 +128,11 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteB
   bool finished_ = false;
 };
 
+HealthService::HealthService() : notifier_([this] { NotifyWatchers(); }) {}
+
 HealthService::~HealthService() {
+  Shutdown();
+  notifier_.join();
   absl::MutexLock lock(&mu_);
   assert(watchers_.empty() && "destroy the server first");
 }
@@ -140,8 +148,26 @@ void HealthService::Set(absl::string_view service, ServingState state) {
   absl::MutexLock lock(&mu_);
   if (shut_down_) return;
   services_[std::string(service)] = state;
-  for (Watcher* watcher : watchers_) {
-    if (watcher->name() == service) watcher->Show(StateOf(service));
+  has_changed_ = true;
+}
+
+// Each connection may have a watcher, and each message costs a system call. So a round can be long. It pauses
+// after each batch, because the caller of Set and the threads that carry the heartbeats need the mutex, too.
+void HealthService::NotifyWatchers() {
+  constexpr int kBatchWatchers = 64;
+  constexpr absl::Duration kPause = absl::Milliseconds(1);
+  const auto has_work = [this]() ABSL_SHARED_LOCKS_REQUIRED(mu_) { return has_changed_ || shut_down_; };
+  absl::MutexLock lock(&mu_);
+  while (!shut_down_) {
+    mu_.Await(absl::Condition(&has_work));
+    has_changed_ = false;
+    int notified = 0;
+    for (auto next = watchers_.begin(); next != watchers_.end();) {
+      Watcher* const watcher = *next;
+      watcher->Show(StateOf(watcher->name()));
+      if (++notified % kBatchWatchers == 0) mu_.AwaitWithTimeout(absl::Condition(&shut_down_), kPause);
+      next = watchers_.upper_bound(watcher);  // The watcher may have ended during the pause.
+    }
   }
 }
 
@@ -187,18 +213,10 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* HealthService::Watch(grpc::CallbackS
                                                                  const grpc::ByteBuffer* in) {
   const absl::StatusOr<std::string> name = ReadName(*in);
   if (!name.ok()) return new RefusedWatch(ToGrpcStatus(name.status()));
-  std::string host = security::HostOfPeer(security::PeerOf(*context));
+  std::shared_ptr<void> slot = slots_.Take(security::PeerOf(*context));
+  if (slot == nullptr) return new RefusedWatch(TooManyWatchers());
   absl::MutexLock lock(&mu_);
-  if (watchers_.size() >= limits_.watchers_max)
-    return new RefusedWatch(
-        TooMany(absl::StrCat("the server already has ", limits_.watchers_max, " health watches")));
-  size_t& of_host = watchers_of_host_[host];
-  if (of_host >= limits_.watchers_of_host_max) {
-    return new RefusedWatch(
-        TooMany(absl::StrCat("your host already has ", limits_.watchers_of_host_max, " health watches")));
-  }
-  ++of_host;
-  auto* watcher = new Watcher(this, *name, std::move(host));
+  auto* watcher = new Watcher(this, *name, std::move(slot));
   watchers_.insert(watcher);
   watcher->Show(StateOf(watcher->name()));
   if (shut_down_) watcher->EndWith(ShuttingDown());

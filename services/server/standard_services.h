@@ -3,7 +3,7 @@
 // gRPC's own implementation keeps Watch calls open during a shutdown, so a single watching client would delay
 // every shutdown until its deadline.
 //
-// Thread-safe. Must outlive the server that it is registered with.
+// Thread-safe. Has a thread of its own. Must outlive the server that it is registered with.
 #ifndef LAMPPOST_SERVICES_SERVER_STANDARD_SERVICES_H_
 #define LAMPPOST_SERVICES_SERVER_STANDARD_SERVICES_H_
 
@@ -12,22 +12,17 @@
 #include <map>
 #include <set>
 #include <string>
+#include <thread>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "grpc/health/v1/health.grpc.pb.h"
+#include "services/server/stream_slots.h"
 
 namespace lamppost {
 
 enum class ServingState { kServing, kNotServing };
-
-// Limits on concurrent Watch calls. They need no credentials, so the limit per host keeps a single host from
-// using up the total.
-struct HealthLimits {
-  size_t watchers_max = 256;
-  size_t watchers_of_host_max = 64;
-};
 
 // The methods take raw bytes, so that a stranger cannot make the server parse a large request.
 class HealthService final
@@ -36,12 +31,11 @@ class HealthService final
  public:
   static constexpr size_t kServiceNameBytesMax = 256;
 
-  // Further Watch calls get RESOURCE_EXHAUSTED with a retry delay.
-  explicit HealthService(HealthLimits limits = {}) : limits_(limits) {}
+  HealthService();
   ~HealthService() override;
 
-  // Sets the state of a service and notifies its watchers. "" is the server as a whole. A service is unknown
-  // until its first Set. No effect after Shutdown.
+  // Sets the state of a service. Its watchers learn that soon afterwards. "" is the server as a whole. A
+  // service is unknown until its first Set. No effect after Shutdown.
   void Set(absl::string_view service, ServingState state);
 
   // Sets all services to NOT_SERVING for good. Every Watch call, present or future, receives that state and
@@ -54,7 +48,8 @@ class HealthService final
   size_t watchers() const;
 
   // As specified by gRPC: for an unknown service, Check returns NOT_FOUND, and Watch returns SERVICE_UNKNOWN
-  // and continues. A slow watcher can miss intermediate states, but never the last one.
+  // and continues. A slow watcher can miss intermediate states, but never the last one. Beyond the limit of
+  // StreamSlots, Watch returns RESOURCE_EXHAUSTED (TOO_MANY_WATCHERS) with a retry delay.
   grpc::ServerUnaryReactor* Check(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                   grpc::ByteBuffer* out) override;
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,
@@ -65,13 +60,16 @@ class HealthService final
   using State = grpc::health::v1::HealthCheckResponse::ServingStatus;
 
   State StateOf(absl::string_view service) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Passes each change on to the watchers, until Shutdown.
+  void NotifyWatchers();
 
-  const HealthLimits limits_;
+  StreamSlots slots_;
   mutable absl::Mutex mu_;
   std::map<std::string, ServingState, std::less<>> services_ ABSL_GUARDED_BY(mu_);
   std::set<Watcher*> watchers_ ABSL_GUARDED_BY(mu_);
-  std::map<std::string, size_t> watchers_of_host_ ABSL_GUARDED_BY(mu_);  // Hosts with at least one watcher.
+  bool has_changed_ ABSL_GUARDED_BY(mu_) = false;  // Since NotifyWatchers began its last round.
   bool shut_down_ ABSL_GUARDED_BY(mu_) = false;
+  std::thread notifier_;
 };
 
 }  // namespace lamppost

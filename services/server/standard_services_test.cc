@@ -22,8 +22,6 @@ using grpc::health::v1::Health;
 using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 
-constexpr HealthLimits kLimits = {5, 3};
-
 HealthCheckRequest RequestFor(const std::string& service) {
   HealthCheckRequest request;
   request.set_service(service);
@@ -38,8 +36,15 @@ class HealthServiceTest : public ::testing::Test {
     builder.RegisterService(&health_);
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
     server_ = builder.BuildAndStart();
-    stub_ = Health::NewStub(
-        grpc::CreateChannel("127.0.0.1:" + std::to_string(port), grpc::InsecureChannelCredentials()));
+    address_ = "127.0.0.1:" + std::to_string(port);
+    stub_ = NewConnection();
+  }
+
+  std::unique_ptr<Health::Stub> NewConnection() {
+    grpc::ChannelArguments arguments;
+    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+    return Health::NewStub(
+        grpc::CreateCustomChannel(address_, grpc::InsecureChannelCredentials(), arguments));
   }
 
   absl::Status Check(const std::string& service, HealthCheckResponse* response) {
@@ -71,7 +76,8 @@ class HealthServiceTest : public ::testing::Test {
     return false;
   }
 
-  HealthService health_{kLimits};
+  HealthService health_;
+  std::string address_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<Health::Stub> stub_;
 };
@@ -132,9 +138,9 @@ TEST_F(HealthServiceTest, ShutdownReportsNotServingAndEndsWatches) {
   EXPECT_EQ(response.status(), HealthCheckResponse::NOT_SERVING);
 }
 
-TEST_F(HealthServiceTest, LimitsWatchersPerHostAndInTotal) {
+TEST_F(HealthServiceTest, LimitsTheWatchersOfAConnection) {
   std::vector<std::unique_ptr<Watch>> watches;
-  for (size_t i = 0; i < kLimits.watchers_of_host_max; ++i) {
+  for (int i = 0; i < StreamSlots::kOfConnectionMax; ++i) {
     watches.push_back(std::make_unique<Watch>(stub_.get(), "s"));
     EXPECT_EQ(watches.back()->Next(), HealthCheckResponse::SERVICE_UNKNOWN);
   }
@@ -145,21 +151,23 @@ TEST_F(HealthServiceTest, LimitsWatchersPerHostAndInTotal) {
   EXPECT_EQ(ErrorReason(status), "TOO_MANY_WATCHERS");
   EXPECT_TRUE(RetryDelayMs(status).has_value());
 
-  // Another host can still add watchers, up to the limit for all hosts.
-  const auto other = Health::NewStub(server_->InProcessChannel({}));
-  std::vector<std::unique_ptr<Watch>> others;
-  for (size_t i = kLimits.watchers_of_host_max; i < kLimits.watchers_max; ++i) {
-    others.push_back(std::make_unique<Watch>(other.get(), "s"));
-    EXPECT_EQ(others.back()->Next(), HealthCheckResponse::SERVICE_UNKNOWN);
-  }
-  Watch too_many(other.get(), "s");
-  EXPECT_EQ(ErrorReason(too_many.Finish()), "TOO_MANY_WATCHERS");
-
   watches.front()->context.TryCancel();
   EXPECT_EQ(watches.front()->Finish().code(), absl::StatusCode::kCancelled);
-  ASSERT_TRUE(WaitForWatchers(kLimits.watchers_max - 1));
+  ASSERT_TRUE(WaitForWatchers(StreamSlots::kOfConnectionMax - 1));
   Watch next(stub_.get(), "s");
   EXPECT_EQ(next.Next(), HealthCheckResponse::SERVICE_UNKNOWN);
+}
+
+TEST_F(HealthServiceTest, EachConnectionOfOneHostCanWatch) {
+  constexpr int kConnections = 150;  // Several batches of notifications.
+  health_.Set("", ServingState::kServing);
+  std::vector<std::unique_ptr<Watch>> watches;
+  for (int i = 0; i < kConnections; ++i) {
+    watches.push_back(std::make_unique<Watch>(NewConnection().get(), ""));
+    ASSERT_EQ(watches.back()->Next(), HealthCheckResponse::SERVING) << i;
+  }
+  health_.Set("", ServingState::kNotServing);
+  for (const auto& watch : watches) EXPECT_EQ(watch->Next(), HealthCheckResponse::NOT_SERVING);
 }
 
 TEST_F(HealthServiceTest, AllowsConcurrentStateChangesAndWatches) {

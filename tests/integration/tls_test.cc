@@ -177,10 +177,8 @@ TEST_F(Tls, UnauthenticatedCallersReachOnlyHealthAndReflection) {
     EXPECT_TRUE(end.clock.has_value()) << method;
   }
   EXPECT_OK(CallAny(anonymous->channel(), kReflection).status);
-  // Current gRPC also serves reflection v1. Otherwise, clients fall back to v1alpha only after UNIMPLEMENTED.
-  const std::string reflection_v1 = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-  EXPECT_THAT(CallAny(anonymous->channel(), reflection_v1).status.code(),
-              ::testing::AnyOf(absl::StatusCode::kOk, absl::StatusCode::kUnimplemented));
+  EXPECT_OK(
+      CallAny(anonymous->channel(), "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo").status);
 }
 
 TEST_F(Tls, EachRoleAllowsOnlyItsMethods) {

@@ -45,7 +45,6 @@ namespace {
 constexpr int64_t kKillMs = 3000;
 // The time for the last answers to reach the clients after a fatal error.
 constexpr int64_t kFailedMs = 500;
-constexpr HealthLimits kHealthLimits = {10'000, 2500};
 // etcd accepts requests of at most 1.5 MiB, and a result can double in size when it is written into its
 // record.
 constexpr size_t kEtcdResultBytesMax = size_t{512} << 10;
@@ -196,8 +195,6 @@ absl::Status RpcServer::Serve() {
   options.page.short_form = ShortFormOfCall([this] { return host_->registry(); }, driver_->clock());
   options.initial_state = ServingState::kNotServing;
   options.process_bytes_max = settings_.memory_bytes_max;
-  // A client that balances over several servers watches the health of each.
-  options.health = kHealthLimits;
   options.services = {{function_service_.get(), v1::FunctionService::service_full_name()},
                       {fault_service_.get(), v1::FaultService::service_full_name()}};
   if (settings_.metrics) {
