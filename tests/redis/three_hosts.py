@@ -34,7 +34,7 @@ class Host:
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             namespace = pool.submit(create_namespace).result()
         stack.callback(os.close, namespace)
-        path = f"/proc/{os.getpid()}/fd/{namespace}"
+        self.namespace = path = f"/proc/{os.getpid()}/fd/{namespace}"
         self.launcher = ["nsenter", f"--net={path}"]
         self.address, router, cable = f"10.80.{number}.2", f"10.80.{number}.1", f"host{number}"
         run_ip(f"link add {cable} type veth peer name eth0 netns {path}", f"address add {router}/24 dev {cable}",

@@ -78,18 +78,36 @@ fuzz_briefly() {
   run_fuzz_targets "-runs=20000 -max_total_time=30 -seed=1" "${targets[@]}" >&2
 }
 
-# client_example LANGUAGE PROBE: runs a section of docs/reference/clients.md, or skips it if the command PROBE fails.
+# client_example SECTION PROBE: runs a section of docs/reference/clients.md, or skips it if the command PROBE fails.
 client_example() {
-  local language=$1 probe=$2 bin
+  local section=$1 probe=$2 bin
   if ! (cd "$(mktemp -d)" && timeout 60 bash -c "$probe" >/dev/null 2>&1); then
-    echo "the tools for $language are not installed, or their registry cannot be reached"
+    echo "the tools for \"$section\" are not installed, or their registry cannot be reached"
     return 77
   fi
   run_bazel build --config=opt "${programs[@]}"
   bin=$(bazel_bin)
   tests/docs/docs_test.sh --check-output "$bin/services/kv/server/lamppost-kv" \
     "$bin/services/rpc/server/lamppost-rpc" "$bin/clients/cli/lamppost" tools/run.d \
-    "docs/reference/clients.md#$language"
+    "docs/reference/clients.md#$section"
+}
+
+# Builds the generated clients of docs/reference/clients.md, and leads them through the faults of a pair.
+generated_clients() {
+  local bin
+  if ! (cd "$(mktemp -d)" && timeout 180 bash -c 'go mod init x && go get google.golang.org/grpc@v1.86.0 &&
+    mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.86.0 && npm view @grpc/grpc-js version' >/dev/null 2>&1); then
+    echo "Go 1.26, Maven or npm is not installed, or a registry cannot be reached"
+    return 77
+  fi
+  if ! unshare --net --map-root-user true 2>/dev/null; then
+    echo "cannot create namespaces (run as root)"
+    return 77
+  fi
+  run_bazel build --config=opt "${programs[@]}"
+  bin=$(bazel_bin)
+  LAMPPOST=$bin/clients/cli/lamppost LAMPPOST_KV=$bin/services/kv/server/lamppost-kv \
+    LAMPPOST_RPC=$bin/services/rpc/server/lamppost-rpc python3 -B -m unittest -v tests.docs.generated_clients_test
 }
 
 # The Bazel tests have run the first 900 seeds of nodes, and 1,000 of function servers.
@@ -151,9 +169,8 @@ if [ "$scope" = --all ]; then
   step "soak of pairs" ./run soak --shape pair --seeds 10000
   step "soak with a witness" ./run soak --shape witness --seeds 10000
   step shop python3 -B -m unittest -v tests.deploy.shop_test
-  step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
-  step "Go example" client_example Go 'protoc --version && go mod init x && go get google.golang.org/grpc@v1.64.1'
-  step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
+  step "browser example" client_example 'In a browser' 'npm view @connectrpc/connect version'
+  step "generated clients" generated_clients
   step playground playground
   step release ./run release --all
   step "second package, and nodes of both builds" package_again

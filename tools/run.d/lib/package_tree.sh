@@ -45,7 +45,7 @@ complete_tree() {
   install -D -t "$tree/lib/systemd/system" "$_deploy"/systemd/*
   install -D "$_deploy/debian/lamppost.sysusers" "$tree/lib/sysusers.d/lamppost.conf"
   _add_pages_and_protos "$share"
-  install -D -t "$share/doc/lamppost/examples" "$_deploy"/examples/*.env "$_deploy/prometheus/prometheus.yaml"
+  install -D -t "$share/doc/lamppost/examples" "$_deploy"/examples/* "$_deploy/prometheus/prometheus.yaml"
   install -D -t "$share/lamppost/grafana" "$_deploy/grafana/lamppost.json"
   install -D -t "$share/lamppost/prometheus" "$_deploy/prometheus/alerts.yaml"
   find "$tree" -type f -exec chmod 644 {} +
