@@ -142,8 +142,9 @@ for page in "$@"; do
     local_command=$(to_local <<<"$command")
     case $command in
       '') continue ;;
-      'kill -9 $!'*)
+      *'kill -9 $!'*)
         run_command "${local_command/'$!'/${pids[-1]}}"
+        [ "$checks_output" = no ] || check_output "$page" "$number"
         unset 'pids[-1]'
         ;;
       './run '*)
