@@ -34,6 +34,7 @@ HAPROXY_CONFIG = pathlib.Path("deploy/examples/haproxy.cfg")
 HAPROXY = shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin")
 SHOWN_ADDRESSES = "10.0.0.1:8000 10.0.0.2:8000"
 PAUSE_S_MAX = 15
+START_S_MAX = 300  # Java needs several seconds of processor time to start.
 PING_INTERVAL_S = 10
 PINGS = 6  # gRPC disconnects a client at the third ping that comes too early. The idle clients get time for five.
 
@@ -292,9 +293,13 @@ class GeneratedClientsTest(unittest.TestCase):
         return pair
 
     def start_clients(self, pair):
+        """Returns a client of each language, once it has written."""
         addresses = [node.address for node in pair.nodes]
-        return [self.enterContext(GeneratedClient(example.language, example, pair, addresses))
-                for example in self.examples]
+        clients = [self.enterContext(GeneratedClient(example.language, example, pair, addresses))
+                   for example in self.examples]
+        for client in clients:
+            wait_for(f"{client.name} to start", lambda: client.has_written_since(0), START_S_MAX)
+        return clients
 
     def start_balanced_clients(self, pair):
         """HAProxy sends the first connection of each port to A. After a fault, the survivor has all connections."""
@@ -341,7 +346,6 @@ class GeneratedClientsTest(unittest.TestCase):
     def test_servers_accept_the_pings_of_idle_clients(self):
         pair = self.start_pair(has_witness=True)
         clients = self.start_clients(pair)
-        self.wait_for_writes(clients, 0)
         self.wait_for_connections(pair, clients)
         connections = [pair.connections_of(client.process) for client in clients]
         with paused(clients), Node("N") as node, FunctionServer() as functions, \
@@ -355,7 +359,6 @@ class GeneratedClientsTest(unittest.TestCase):
         pair = self.start_pair(has_witness=False)
         pair.wait_until_safe()
         clients = self.start_clients(pair)
-        self.wait_for_writes(clients, 0)
         with pair.cut(pair.a):
             # If a client alternated, both nodes would give it the same number.
             self.assert_writes_go_on(clients, "a cut without a witness")
@@ -364,7 +367,6 @@ class GeneratedClientsTest(unittest.TestCase):
         pair = self.start_pair(has_witness=False)
         pair.wait_until_safe()
         clients = self.start_clients(pair)
-        self.wait_for_writes(clients, 0)
         with contextlib.ExitStack() as power_loss:
             with paused(clients):  # The outcome of an increment in flight would be unknown.
                 power_loss.enter_context(pair.power_loss(pair.a))
