@@ -43,6 +43,7 @@ struct FunctionError {
   std::optional<int> exit_code;
   std::optional<int> signal;
   std::string error_output;  // The end of the standard error; at most kErrorOutputBytesMax; valid UTF-8.
+  std::string output = {};   // The end of the standard output, in the same form.
 };
 
 inline constexpr size_t kFunctionNameBytesMax = 64;
@@ -51,6 +52,9 @@ inline constexpr size_t kProgressMessageBytesMax = 256;
 
 // The reason of a run that Runnable::Kill has ended. The engine replaces it with the cause of the kill.
 inline constexpr char kKilled[] = "KILLED";
+// The reason of a run that has certainly had no effect: `exec` has not succeeded, or no byte was written to a
+// worker. The engine may then return the request id. A function cannot report this reason itself.
+inline constexpr char kNotStarted[] = "not started";
 
 struct Progress {
   std::optional<double> fraction;  // 0 to 1.
