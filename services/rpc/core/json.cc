@@ -6,7 +6,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -37,6 +36,101 @@ size_t DepthOfText(absl::string_view text) {
   return deepest;
 }
 
+// Describes a syntax error at this offset. Lines and columns count from 1.
+absl::Status NotJsonAt(absl::string_view text, size_t offset, absl::string_view cause) {
+  size_t line = 1;
+  size_t column = 1;
+  for (const char c : text.substr(0, offset)) {
+    if (c == '\n') {
+      ++line;
+      column = 1;
+    } else if ((static_cast<unsigned char>(c) & 0xc0) != 0x80) {  // The first byte of a character.
+      ++column;
+    }
+  }
+  return InvalidInput(reasons::kNotJson,
+                      absl::StrCat("not JSON text at line ", line, ", column ", column, ": ", cause));
+}
+
+// Reads a text for the facts that its parsed value lacks: a syntax error, and the literals of numbers.
+class TextScan final : public nlohmann::json_sax<Json> {
+ public:
+  // The parameters are those of FindInexactInteger.
+  TextScan(absl::string_view text, absl::string_view member)
+      : text_(text), member_(member), searching_(member.empty()) {
+    Json::sax_parse(text.begin(), text.end(), this);
+  }
+
+  const absl::Status& syntax() const { return syntax_; }
+  const std::optional<std::string>& inexact() const { return inexact_; }
+
+  bool null() override { return true; }
+  bool boolean(bool) override { return true; }
+  bool number_integer(number_integer_t number) override {
+    if (!IsExact(Json(number))) TakeLargeNumber(absl::StrCat(number));
+    return true;
+  }
+  bool number_unsigned(number_unsigned_t number) override {
+    if (!IsExact(Json(number))) TakeLargeNumber(absl::StrCat(number));
+    return true;
+  }
+  // Also receives the integers beyond 64 bits.
+  bool number_float(number_float_t, const string_t& literal) override {
+    TakeLargeNumber(literal);
+    return true;
+  }
+  bool string(string_t&) override { return true; }
+  bool binary(binary_t&) override { return true; }
+  bool start_object(size_t) override { return Enter(); }
+  bool key(string_t& name) override {
+    if (depth_ == 1 && !member_.empty()) searching_ = name == member_;
+    return true;
+  }
+  bool end_object() override { return Leave(); }
+  bool start_array(size_t) override { return Enter(); }
+  bool end_array() override { return Leave(); }
+
+  bool parse_error(size_t bytes_read, const std::string& token, const Json::exception& error) override {
+    constexpr int kNumberOverflow = 406;
+    absl::string_view cause = "the number is too large";
+    if (error.id == kNumberOverflow) {
+      TakeLargeNumber(token);
+    } else {
+      inexact_.reset();
+      // "POSITION - CAUSE; last read: TOKEN". The token may be long, and need not be UTF-8.
+      cause = error.what();
+      cause = cause.substr(0, cause.find("; last read"));
+      if (const size_t dash = cause.find(" - "); dash != absl::string_view::npos)
+        cause.remove_prefix(dash + 3);
+    }
+    syntax_ = NotJsonAt(text_, bytes_read - 1, cause);
+    return false;
+  }
+
+ private:
+  static constexpr size_t kShownBytesMax = 40;
+
+  bool Enter() {
+    ++depth_;
+    return true;
+  }
+  bool Leave() {
+    --depth_;
+    return true;
+  }
+  void TakeLargeNumber(const std::string& literal) {
+    if (!searching_ || inexact_ || literal.find_first_not_of("-0123456789") != std::string::npos) return;
+    inexact_ = literal.size() <= kShownBytesMax ? literal : literal.substr(0, kShownBytesMax - 3) + "...";
+  }
+
+  const absl::string_view text_;
+  const absl::string_view member_;
+  bool searching_;
+  size_t depth_ = 0;
+  absl::Status syntax_;
+  std::optional<std::string> inexact_;
+};
+
 }  // namespace
 
 absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max) {
@@ -48,11 +142,15 @@ absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max) {
                         absl::StrCat("JSON is nested more than ", kJsonDepthMax, " levels deep"));
   }
   // The parser would treat a NUL between values as the end of the text.
-  if (absl::StrContains(text, '\0'))
-    return InvalidInput(reasons::kNotJson, "not JSON text: it contains a NUL byte");
+  if (const size_t nul = text.find('\0'); nul != absl::string_view::npos)
+    return NotJsonAt(text, nul, "unexpected NUL byte");
   Json value = Json::parse(text.begin(), text.end(), nullptr, /*allow_exceptions=*/false);
-  if (value.is_discarded()) return InvalidInput(reasons::kNotJson, "not JSON text");
+  if (value.is_discarded()) return TextScan(text, {}).syntax();
   return value;
+}
+
+std::optional<std::string> FindInexactInteger(absl::string_view text, absl::string_view member) {
+  return TextScan(text, member).inexact();
 }
 
 std::string CanonicalText(const Json& value) {

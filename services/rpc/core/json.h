@@ -6,6 +6,7 @@
 
 #include <cstddef>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -20,9 +21,16 @@ using Json = nlohmann::json;  // Members are ordered by name.
 // all languages.
 inline constexpr size_t kJsonDepthMax = 30;
 
-// INVALID_ARGUMENT: NOT_JSON (for example if it is not UTF-8, or has a number beyond the range of a double),
-// JSON_TOO_LARGE (above bytes_max), JSON_TOO_DEEP. Safe on any input: checks the depth before it recurses.
+// INVALID_ARGUMENT: NOT_JSON (for example if it is not UTF-8, or has a number beyond the range of a double;
+// the message has the line and the column), JSON_TOO_LARGE (above bytes_max), JSON_TOO_DEEP. Safe on any
+// input: checks the depth before it recurses. Rounds large integers; see FindInexactInteger.
 absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max);
+
+// Returns the first integer literal beyond 2^53 that has no fraction or exponent, cut to 40 characters. Check
+// all text from callers and programs with it: in a parsed value, a literal beyond 64 bits looks like 1e25.
+// With `member`, searches only that member of the outermost object. Returns nothing if the text has a syntax
+// error. Safe on any input.
+std::optional<std::string> FindInexactInteger(absl::string_view text, absl::string_view member = {});
 
 // Converts the value to text without spaces, with ordered members, and with integers that a double represents
 // exactly written without a fraction. Equal values have equal texts. Bytes that are not UTF-8 become U+FFFD.

@@ -33,6 +33,31 @@ TEST(JsonTest, RejectsInvalidJson) {
   EXPECT_EQ(ParseReason(std::string("1\0 whatever", 11)), "NOT_JSON");
 }
 
+TEST(JsonTest, NamesThePositionOfASyntaxError) {
+  const auto error = [](const std::string& text) {
+    return std::string(ParseJson(text, kBytesMax).status().message());
+  };
+  EXPECT_EQ(error("{\n  \"\xc3\xa9\": 1,}\n"),
+            "not JSON text at line 2, column 10: unexpected '}'; expected string literal");
+  EXPECT_EQ(error("[\xff]"), "not JSON text at line 1, column 2: invalid literal");
+  EXPECT_EQ(error(std::string("1\n\0", 3)), "not JSON text at line 2, column 1: unexpected NUL byte");
+}
+
+TEST(JsonTest, FindsIntegerLiteralsBeyondTheExactOnes) {
+  for (const std::string number : {"9007199254740993", "-9007199254740993", "18446744073709551615",
+                                   "18446744073709551616", "-15511210043330985984000000"}) {
+    EXPECT_EQ(FindInexactInteger("[1, {\"a\": " + number + "}]"), number);
+  }
+  EXPECT_EQ(FindInexactInteger(std::string(400, '9')), std::string(37, '9') + "...");
+  for (const char* text : {"[9007199254740992, -9007199254740992, -0]", "[9007199254740993.0, 1e25, 1E25]",
+                           R"({"9007199254740993": "9007199254740993"})", "9007199254740993 files"}) {
+    EXPECT_EQ(FindInexactInteger(text), std::nullopt) << text;
+  }
+  const std::string call = R"({"id": 9007199254740993, "params": [{"id": 9007199254740995}], "x": 1})";
+  EXPECT_EQ(FindInexactInteger(call, "params"), "9007199254740995");
+  EXPECT_EQ(FindInexactInteger(call, "x"), std::nullopt);
+}
+
 TEST(JsonTest, RejectsTextOverTheSizeOrDepthLimit) {
   EXPECT_TRUE(ParseJson("[1,2]", 5).ok());
   EXPECT_EQ(ParseReason("[1,2]", 4), "JSON_TOO_LARGE");

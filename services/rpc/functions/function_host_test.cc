@@ -134,7 +134,7 @@ TEST_F(FunctionHostTest, ReportsBadManifestsAndKeepsOtherFunctionsWorking) {
   EXPECT_EQ(Call("good", {{"x", 1}}), R"({"x":1})");
   EXPECT_EQ(Call("add", {{"a", 1}, {"b", 2}}), "3");
   EXPECT_EQ(host_->registry()->functions().size(), kBuiltIns + 1);
-  EXPECT_EQ(ProblemOf("bad.json"), "not JSON text");
+  EXPECT_THAT(ProblemOf("bad.json"), HasSubstr("not JSON text"));
   EXPECT_THAT(ProblemOf("gone.json"), HasSubstr("No such file"));
   EXPECT_EQ(ProblemOf("add.json"), "there is already a function add (built in)");
   EXPECT_EQ(ProblemOf("twin.json"), "name: must be the file's name without .json, \"twin\"");
@@ -174,7 +174,7 @@ TEST_F(FunctionHostTest, UpdatesAFunctionWhenItsManifestIsRepairedOrBroken) {
   EXPECT_EQ(ProblemOf("f.json"), "");
   WriteManifest("f.json", "{");
   ASSERT_TRUE(EventuallyGone("f"));
-  EXPECT_EQ(ProblemOf("f.json"), "not JSON text");
+  EXPECT_THAT(ProblemOf("f.json"), HasSubstr("not JSON text"));
 }
 
 TEST_F(FunctionHostTest, DetectsRemovedRestoredAndChangedPrograms) {

@@ -66,7 +66,8 @@ TEST(ManifestTest, ReportsInvalidFields) {
   const auto with = [](const std::string& member) {
     return ManifestError(R"({"command": ["./f"], )" + member + "}");
   };
-  EXPECT_EQ(ManifestError("{"), "not JSON text");
+  EXPECT_THAT(ManifestError("{\n  \"command\": [\"./f\"],\n}"),
+              HasSubstr("not JSON text at line 3, column 1"));
   EXPECT_EQ(ManifestError("[]"), "a manifest must be a JSON object");
   EXPECT_EQ(ManifestError("{}"), "command: is required; it lists the program and its arguments");
   EXPECT_EQ(ManifestError(R"({"command": []})"), "command: must be a list of 1 to 256 strings");
