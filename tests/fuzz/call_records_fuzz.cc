@@ -195,11 +195,13 @@ void CheckEtcd(absl::string_view bytes) {
   if (!response.ParseFromString(std::string(bytes))) return;
   const rpc::EtcdCodec codec("fleet");
   for (const rpc::StoreOperation& operation : Operations()) {
-    codec.Encode(operation);
-    const rpc::StoreAnswer answer = codec.Decode({7, operation}, response);
+    codec.Encode(operation, "1");
+    const rpc::StoreAnswer answer = codec.Decode({7, operation}, "1", response);
     FUZZ_CHECK(answer.number == 7, "the answer has the number of another operation");
-    CheckAnswer(operation, answer);
+    if (ErrorReason(answer.status) != "REQUEST_STORE_MISMATCH") CheckAnswer(operation, answer);
   }
+  const absl::StatusOr<std::string> id = codec.DecodeStoreId(response);
+  FUZZ_CHECK(!id.ok() || !id->empty(), "accepted an empty id, which matches every store");
   const absl::StatusOr<uint64_t> clock = codec.DecodeReadClock(response);
   FUZZ_CHECK(clock.ok() || !ErrorReason(clock.status()).empty(), "reading the clock failed without a reason");
   FUZZ_CHECK(!clock.ok() || *clock <= UINT64_MAX / 2, "accepted a clock without counters left");

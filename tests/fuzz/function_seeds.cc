@@ -121,13 +121,15 @@ void AddStoreSeeds(std::vector<Seed>* seeds) {
     pair->set_mod_revision(revision);
   };
   found(codec.RecordKey(kSeedId), "text", 8);
-  found("format", "1", 1);
+  found("id", "1", 1);
   seeds->push_back({"call_records", "etcd", Bytes({2}) + response.SerializeAsString()});
   response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_mod_revision(0);
   seeds->push_back({"call_records", "finding_no_revision", Bytes({2}) + response.SerializeAsString()});
   response.clear_responses();
-  found("format", "1", 1);
+  found("format", "2", 1);
   found("clock", "00000000000000000007", 1);
+  found("reservations", "", 1);
+  found("id", "1", 1);
   seeds->push_back({"call_records", "etcd_clock", Bytes({2}) + response.SerializeAsString()});
 }
 

@@ -56,6 +56,12 @@ inline absl::Status RequestIdReused() {
                       "the request id was used with another method or other params; choose a new one");
 }
 
+inline absl::Status RequestStoreMismatch() {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestStoreMismatch,
+                   "the call names another request store, so this server cannot know whether it has run; "
+                   "send it to a server with that store");
+}
+
 inline absl::Status StoreUnavailable() {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
                             "the request store cannot be reached", kRefusalRetryDelayMs);

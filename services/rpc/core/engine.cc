@@ -44,6 +44,9 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   const std::string params = CanonicalText(input.params);
   std::string fingerprint = Fingerprint(input.method, params);
   call_log_.SetTime(now.wall_ms);
+  if (!input.request_store_id.empty() && input.request_store_id != options_.request_store_id) {
+    return ReplyTo(caller, RequestStoreMismatch());
+  }
   const CallLog::Number log_number = call_log_.Attempted(caller, input, fingerprint, params);
   const auto reject = [&](const absl::Status& status) {
     call_log_.Aborted(log_number, status);

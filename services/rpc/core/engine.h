@@ -46,6 +46,7 @@ namespace lamppost::rpc {
 
 struct EngineOptions {
   Origin origin;                                   // The origin in timestamps of starts and ends.
+  std::string request_store_id;                    // RequestStore::id.
   size_t requests_max = 10'000;                    // Concurrent requests.
   size_t callers_per_request_max = 64;             // Callers of one request.
   uint64_t params_bytes_max = uint64_t{64} << 20;  // Of all requests in progress.
@@ -71,7 +72,8 @@ class Engine {
   //   INVALID_ARGUMENT     REQUEST_ID_REUSED, PARAMS_INVALID
   //   NOT_FOUND            FUNCTION_UNKNOWN, FUNCTION_UNUSABLE
   //   OUT_OF_RANGE         REQUEST_ID_FROM_THE_FUTURE: created too far ahead of this clock
-  //   FAILED_PRECONDITION  REQUEST_ID_EXPIRED: older than the retention time
+  //   FAILED_PRECONDITION  REQUEST_ID_EXPIRED: older than the retention time;
+  //                        REQUEST_STORE_MISMATCH: the call has no effect
   //   RESOURCE_EXHAUSTED   FUNCTION_BUSY, OVERLOADED, REQUEST_STORE_FULL: nothing has run
   //   UNAVAILABLE          SHUTTING_DOWN, REQUEST_STORE_UNAVAILABLE: nothing has run;
   //                        RUN_INTERRUPTED: by KillAll; the function is idempotent, a retry runs it again
@@ -115,6 +117,7 @@ class Engine {
   size_t Running(absl::string_view function) const;
   size_t Waiting(absl::string_view function) const;
 
+  const std::string& request_store_id() const { return options_.request_store_id; }
   const EngineCounts& counts() const { return counts_; }
   const CallLog& call_log() const { return call_log_; }
   EngineLoad load() const;

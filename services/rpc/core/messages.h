@@ -31,6 +31,8 @@ struct CallInput {
   std::string method;
   Json params;          // Normalised.
   std::string id_text;  // CanonicalRequestId, for the function.
+  // The RequestStore::id that the caller expects; empty: any.
+  std::string request_store_id = {};
 };
 
 enum class Replay { kFirst, kReplayed };

@@ -24,6 +24,11 @@ namespace lamppost::rpc {
 // An error shows at most this many bytes of an unknown data format.
 inline constexpr size_t kShownFormatBytesMax = 40;
 
+// Whether stored bytes can be a RequestStore::id.
+inline bool IsStoreId(const std::string& text) {
+  return !text.empty() && text.find_first_not_of("0123456789abcdef") == std::string::npos;
+}
+
 // A record with its revision, a number above 0 that rises with every change of any record in the store.
 struct StoredRecord {
   RequestId id;
@@ -122,6 +127,9 @@ class RequestStore {
   // Queues operations. Thread-safe and non-blocking. The caller limits the number of operations in progress.
   virtual void Submit(std::vector<NumberedOperation> operations) = 0;
 
+  // Identifies the records: servers with the same id know each other's calls. It is random, and does not
+  // change after Start. If the records are gone, the store is unusable, and the next Start draws a new id.
+  virtual std::string id() const = 0;
   // The name of this server process for FindOwner, unique among all processes of all servers. The name can
   // change if the store has lost contact with this server. Thread-safe.
   virtual std::string owner() const = 0;

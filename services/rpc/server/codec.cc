@@ -297,6 +297,7 @@ absl::StatusOr<CallInput> ToCallInput(const Request& request) {
   input.id = *id;
   input.id_text = CanonicalRequestId(request.request_id());
   input.method = request.method();
+  input.request_store_id = request.request_store_id();
   input.params = *std::move(params);
   return input;
 }

@@ -72,7 +72,9 @@ absl::Status Driver::Start() {
   clock_.emplace(store_->clock_start());
   reserved_ = clock_->limit();
   watch_.emplace(MonotonicMs());
-  engine_ = std::make_unique<Engine>(options_.engine, &*clock_, store_->owner(), first_registry_);
+  EngineOptions engine_options = options_.engine;
+  engine_options.request_store_id = store_->id();
+  engine_ = std::make_unique<Engine>(std::move(engine_options), &*clock_, store_->owner(), first_registry_);
   thread_ = std::thread([this] { Run(); });
 
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return clock_runs_ || !failure_.ok(); };

@@ -240,6 +240,7 @@ grpc::ServerUnaryReactor* FunctionServiceImpl::ListFunctions(Context* context, c
   const auto list = [this](std::unique_ptr<Call> call) {
     AnswerFromEngine(parts_.driver, std::move(call), [](const Engine& engine, Call* call) {
       ToProto(ListOf(engine), call->response());
+      call->response()->set_request_store_id(engine.request_store_id());
       return absl::OkStatus();
     });
   };

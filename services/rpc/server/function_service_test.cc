@@ -42,6 +42,31 @@ TEST_F(FunctionServiceTest, ReplaysIdenticalOutcomeBytesOnRetry) {
   EXPECT_FALSE(first.outcome_bytes.empty());
 }
 
+TEST_F(FunctionServiceTest, RunsOnlyCallsForItsOwnRequestStore) {
+  grpc::ClientContext list_context;
+  v1::ListFunctionsResponse list;
+  ASSERT_TRUE(stub_->ListFunctions(&list_context, {}, &list).ok());
+  EXPECT_EQ(list.request_store_id(), store_.id());
+
+  v1::CallRequest request = Request(1, "echo");
+  request.set_request_store_id("another");
+  const Answer refused = Call(request);
+  EXPECT_EQ(refused.status.error_code(), grpc::StatusCode::FAILED_PRECONDITION);
+  EXPECT_EQ(refused.reason, "REQUEST_STORE_MISMATCH");
+  v1::CallStreamRequest streamed = testing::StreamRequest(1, "echo");
+  streamed.set_request_store_id("another");
+  grpc::ClientContext stream_context;
+  const grpc::Status status = stub_->CallStream(&stream_context, streamed)->Finish();
+  EXPECT_EQ(Answer(status, stream_context).reason, "REQUEST_STORE_MISMATCH");
+  EXPECT_EQ(store_.created(), 0);
+
+  request.set_request_store_id(list.request_store_id());
+  EXPECT_TRUE(Call(request).status.ok());
+  // The same id in another store is another call, so it does not get this outcome.
+  request.set_request_store_id("another");
+  EXPECT_EQ(Call(request).reason, "REQUEST_STORE_MISMATCH");
+}
+
 TEST_F(FunctionServiceTest, AdvancesTheClockPastTheClientsClock) {
   v1::CallRequest request = Request(1, "echo");
   request.mutable_clock()->set_counter(1'000'000);

@@ -31,7 +31,7 @@ using etcdserverpb::RequestOp;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 
-constexpr char kEtcdFormat[] = "1";
+constexpr char kEtcdFormat[] = "2";
 constexpr size_t kNumberDigits = 20;
 
 // Padded, so that etcd's bytewise comparison orders numbers.
@@ -51,9 +51,11 @@ void IsMissing(const std::string& key, Compare* compare) {
   compare->set_create_revision(0);
 }
 
-void Exists(const std::string& key, Compare* compare) {
-  IsMissing(key, compare);
-  compare->set_result(Compare::GREATER);
+void HasValue(const std::string& key, const std::string& value, Compare* compare) {
+  compare->set_key(key);
+  compare->set_target(Compare::VALUE);
+  compare->set_result(Compare::EQUAL);
+  compare->set_value(value);
 }
 
 void HasRevision(const std::string& key, uint64_t revision, Compare* compare) {
@@ -65,10 +67,8 @@ void HasRevision(const std::string& key, uint64_t revision, Compare* compare) {
 }
 
 void IsLess(const std::string& key, uint64_t number, Compare* compare) {
-  compare->set_key(key);
-  compare->set_target(Compare::VALUE);
+  HasValue(key, NumberText(number), compare);
   compare->set_result(Compare::LESS);
-  compare->set_value(NumberText(number));
 }
 
 void IsEmpty(const std::string& from, const std::string& end, Compare* compare) {
@@ -93,7 +93,7 @@ void Remove(const std::string& key, const std::string& end, RequestOp* op) {
 
 // Returns the first key that the operation with this index has found, or null.
 const mvccpb::KeyValue* Found(const TxnResponse& response, int index) {
-  if (index >= response.responses_size()) return nullptr;
+  if (index < 0 || index >= response.responses_size()) return nullptr;
   const etcdserverpb::RangeResponse& range = response.responses(index).response_range();
   return range.kvs_size() == 0 ? nullptr : &range.kvs(0);
 }
@@ -102,12 +102,11 @@ const mvccpb::KeyValue* Found(const TxnResponse& response, int index) {
 class Encoder {
  public:
   Encoder(const std::string& records_prefix, const std::string& owners_prefix,
-          const std::string& expiry_bounds_prefix, const std::string& format_key,
-          const std::string& clock_key, const std::string& reservations_key)
+          const std::string& expiry_bounds_prefix, const std::string& clock_key,
+          const std::string& reservations_key)
       : records_prefix_(records_prefix),
         owners_prefix_(owners_prefix),
         expiry_bounds_prefix_(expiry_bounds_prefix),
-        format_key_(format_key),
         clock_key_(clock_key),
         reservations_key_(reservations_key) {}
 
@@ -125,7 +124,6 @@ class Encoder {
     IsNotExpired(create.id, &request);
     Write(RecordKey(create.id), create.value, request.add_success());
     Read(RecordKey(create.id), request.add_failure());
-    Read(format_key_, request.add_failure());
     return request;
   }
 
@@ -140,8 +138,6 @@ class Encoder {
   // etcd accepts 128 operations in a transaction, including those of the longest nested one.
   TxnRequest operator()(const ExpireRecords& expiration) const {
     TxnRequest request;
-    // Requires the store's own keys. Without them, a record that is deleted here could be created again.
-    Exists(format_key_, request.add_compare());
     if (expiration.expiry_bound_ms != 0) {
       // Deletes lower bounds of the same day, which are redundant. A higher bound may remain.
       const std::string key = ExpiryBoundKey(expiration.expiry_bound_ms);
@@ -193,8 +189,6 @@ class Encoder {
   void IsNotExpired(const RequestId& id, TxnRequest* request) const {
     const std::optional<uint64_t> minted_ms = id.minted_ms();
     if (!minted_ms) return;
-    // If the keys of the store have been deleted, a missing bound proves nothing.
-    Exists(format_key_, request->add_compare());
     IsEmpty(ExpiryBoundKey(*minted_ms), ExpiryBoundKey(NextDayMs(*minted_ms)), request->add_compare());
   }
   std::string RecordKey(const RequestId& id) const { return records_prefix_ + ToString(id); }
@@ -202,7 +196,6 @@ class Encoder {
   const std::string& records_prefix_;
   const std::string& owners_prefix_;
   const std::string& expiry_bounds_prefix_;
-  const std::string& format_key_;
   const std::string& clock_key_;
   const std::string& reservations_key_;
 };
@@ -225,7 +218,7 @@ class Decoder {
       answer_->verdict = StoreAnswer::Verdict::kConflict;
       return TakeRecord(record);
     }
-    if (Found(response_, 1) == nullptr || !create.id.minted_ms()) return EtcdDamaged("its format is missing");
+    if (!create.id.minted_ms()) return EtcdDamaged("a record is neither present nor missing");
     answer_->verdict = StoreAnswer::Verdict::kExpired;
     return absl::OkStatus();
   }
@@ -236,9 +229,7 @@ class Decoder {
     return TakeRecord(Found(response_, 0));
   }
 
-  absl::Status operator()(const ExpireRecords&) const {
-    return response_.succeeded() ? absl::OkStatus() : EtcdDamaged("its format is missing");
-  }
+  absl::Status operator()(const ExpireRecords&) const { return absl::OkStatus(); }
 
   absl::Status operator()(const ScanRecords& scan) const {
     if (response_.responses_size() != 1) return EtcdDamaged("a scan was not answered");
@@ -300,25 +291,40 @@ EtcdCodec::EtcdCodec(absl::string_view name)
       expiry_bounds_prefix_(prefix_ + "expiry_bounds/"),
       clock_key_(prefix_ + "clock"),
       reservations_key_(prefix_ + "reservations"),
-      format_key_(prefix_ + "format") {}
+      format_key_(prefix_ + "format"),
+      id_key_(prefix_ + "id") {}
 
-TxnRequest EtcdCodec::Encode(const StoreOperation& operation) const {
-  return std::visit(Encoder(records_prefix_, owners_prefix_, expiry_bounds_prefix_, format_key_, clock_key_,
-                            reservations_key_),
-                    operation);
+// Suppose that etcd is emptied while a server runs. A missing record then no longer proves that a call has
+// not run. So every transaction compares the id, and reads it last if any comparison fails. An enclosing
+// transaction would be simpler, but etcd 3.4 does not count nested writes towards its quota.
+TxnRequest EtcdCodec::Encode(const StoreOperation& operation, const std::string& store_id) const {
+  TxnRequest request = std::visit(
+      Encoder(records_prefix_, owners_prefix_, expiry_bounds_prefix_, clock_key_, reservations_key_),
+      operation);
+  HasValue(id_key_, store_id, request.add_compare());
+  Read(id_key_, request.add_failure());
+  return request;
 }
 
-StoreAnswer EtcdCodec::Decode(const NumberedOperation& operation, const TxnResponse& response) const {
+StoreAnswer EtcdCodec::Decode(const NumberedOperation& operation, const std::string& store_id,
+                              const TxnResponse& response) const {
   StoreAnswer answer;
   answer.number = operation.number;
-  answer.status = std::visit(Decoder(records_prefix_, response, &answer), operation.operation);
+  const mvccpb::KeyValue* const id = Found(response, response.responses_size() - 1);
+  if (response.succeeded() || (id != nullptr && id->value() == store_id)) {
+    answer.status = std::visit(Decoder(records_prefix_, response, &answer), operation.operation);
+  } else {
+    answer.status = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestStoreMismatch,
+                              "the request store in etcd has been deleted or replaced; restart the server");
+  }
   return answer;
 }
 
-TxnRequest EtcdCodec::EncodeSetUp() const {
+TxnRequest EtcdCodec::EncodeSetUp(const std::string& new_store_id) const {
   TxnRequest request;
   IsMissing(format_key_, request.add_compare());
   Write(format_key_, kEtcdFormat, request.add_success());
+  Write(id_key_, new_store_id, request.add_success());
   Write(clock_key_, NumberText(0), request.add_success());
   return request;
 }
@@ -328,6 +334,7 @@ TxnRequest EtcdCodec::EncodeReadClock() const {
   Read(format_key_, request.add_success());
   Read(clock_key_, request.add_success());
   Read(reservations_key_, request.add_success());
+  Read(id_key_, request.add_success());
   return request;
 }
 
@@ -354,9 +361,16 @@ int64_t EtcdCodec::DecodeReservations(const TxnResponse& response) const {
   return reservations == nullptr ? 0 : reservations->version();
 }
 
-TxnRequest EtcdCodec::EncodeReleaseClock(uint64_t limit, int64_t reservations) const {
+absl::StatusOr<std::string> EtcdCodec::DecodeStoreId(const TxnResponse& response) const {
+  const mvccpb::KeyValue* const id = Found(response, 3);
+  if (id == nullptr || !IsStoreId(id->value())) return EtcdDamaged("its id cannot be read");
+  return id->value();
+}
+
+TxnRequest EtcdCodec::EncodeReleaseClock(uint64_t limit, const std::string& store_id,
+                                         int64_t reservations) const {
   TxnRequest request;
-  Exists(clock_key_, request.add_compare());
+  HasValue(id_key_, store_id, request.add_compare());
   Compare* const compare = request.add_compare();
   compare->set_key(reservations_key_);
   compare->set_target(Compare::VERSION);

@@ -2,8 +2,8 @@
 // transaction, so it is atomic, and durable once answered.
 //
 // Keys below /lamppost/rpc/NAME/ (docs/internals/on-disk-format.md): records/ID, owners/NAME,
-// expiry_bounds/MS, clock, reservations, format. The revision of a record is etcd's mod_revision, which is
-// never reused.
+// expiry_bounds/MS, clock, reservations, format, id. The revision of a record is etcd's mod_revision, which
+// is never reused.
 //
 // Pure; thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_
@@ -25,20 +25,26 @@ class EtcdCodec {
   // `name`: EtcdAddress::name.
   explicit EtcdCodec(absl::string_view name);
 
-  etcdserverpb::TxnRequest Encode(const StoreOperation& operation) const;
-  // The answer has the status DATA_LOSS (DATA_CORRUPT) if the data in etcd is invalid.
-  StoreAnswer Decode(const NumberedOperation& operation, const etcdserverpb::TxnResponse& response) const;
+  // The transaction changes no record unless the store still has this id.
+  etcdserverpb::TxnRequest Encode(const StoreOperation& operation, const std::string& store_id) const;
+  // The answer has the status DATA_LOSS (DATA_CORRUPT) if the data in etcd is invalid, and
+  // FAILED_PRECONDITION (REQUEST_STORE_MISMATCH) if the store no longer has this id.
+  StoreAnswer Decode(const NumberedOperation& operation, const std::string& store_id,
+                     const etcdserverpb::TxnResponse& response) const;
 
-  // Creates the keys for format and clock if there is no format.
-  etcdserverpb::TxnRequest EncodeSetUp() const;
+  // Creates the keys for format, id and clock if there is no format.
+  etcdserverpb::TxnRequest EncodeSetUp(const std::string& new_store_id) const;
   // Reads these keys.
   etcdserverpb::TxnRequest EncodeReadClock() const;
   // Returns the reserved limit. FAILED_PRECONDITION (FORMAT_UNKNOWN), DATA_LOSS (DATA_CORRUPT).
   absl::StatusOr<uint64_t> DecodeReadClock(const etcdserverpb::TxnResponse& response) const;
   // Returns the number of ReserveClock operations that all servers have made, from the same response.
   int64_t DecodeReservations(const etcdserverpb::TxnResponse& response) const;
-  // Lowers the reserved limit, provided that the number of reservations is still this one.
-  etcdserverpb::TxnRequest EncodeReleaseClock(uint64_t limit, int64_t reservations) const;
+  // Returns the id of the store, from the same response. DATA_LOSS (DATA_CORRUPT).
+  absl::StatusOr<std::string> DecodeStoreId(const etcdserverpb::TxnResponse& response) const;
+  // Lowers the reserved limit, provided that the store still has this id and this number of reservations.
+  etcdserverpb::TxnRequest EncodeReleaseClock(uint64_t limit, const std::string& store_id,
+                                              int64_t reservations) const;
 
   // Writes a new owner name that is attached to the lease.
   etcdserverpb::TxnRequest EncodeAddOwner(const std::string& owner, int64_t lease) const;
@@ -54,6 +60,7 @@ class EtcdCodec {
   const std::string clock_key_;
   const std::string reservations_key_;  // Has no value; etcd counts its writes.
   const std::string format_key_;
+  const std::string id_key_;
 };
 
 }  // namespace lamppost::rpc

@@ -26,8 +26,13 @@ class EtcdCodecTest : public ::testing::Test {
     found->set_mod_revision(7);
   }
   static void AddMissingKey(TxnResponse* response) { response->add_responses()->mutable_response_range(); }
+  // Decodes the response of an etcd that still has the store.
+  StoreAnswer Decode(const StoreOperation& operation, TxnResponse response) const {
+    if (!response.succeeded()) AddExistingKey(&response, "id", "a1");
+    return codec_.Decode({1, operation}, "a1", response);
+  }
   std::string Reason(const StoreOperation& operation, const TxnResponse& response) const {
-    return ErrorReason(codec_.Decode({1, operation}, response).status);
+    return ErrorReason(Decode(operation, response).status);
   }
 
   const EtcdCodec codec_{"fleet"};
@@ -39,16 +44,14 @@ TEST_F(EtcdCodecTest, PrefixesKeysWithTheFleetName) {
   EXPECT_EQ(codec_.OwnerKey("me"), "/lamppost/rpc/fleet/owners/me");
 }
 
-TEST_F(EtcdCodecTest, ReportsAMissingFormatAsDataCorruption) {
+TEST_F(EtcdCodecTest, ReportsAnIdAsExpiredOnlyInTheSameStore) {
+  const CreateRecord create{IdAt(1), ""};
   TxnResponse response;
   AddMissingKey(&response);
-  AddMissingKey(&response);
-  EXPECT_EQ(Reason(CreateRecord{IdAt(1), ""}, response), "DATA_CORRUPT");
-  EXPECT_EQ(Reason(ExpireRecords{1, {}}, TxnResponse()), "DATA_CORRUPT");
-  response.clear_responses();
-  AddMissingKey(&response);
-  AddExistingKey(&response, "/lamppost/rpc/fleet/format", "1");
-  EXPECT_EQ(codec_.Decode({1, CreateRecord{IdAt(1), ""}}, response).verdict, StoreAnswer::Verdict::kExpired);
+  EXPECT_EQ(Decode(create, response).verdict, StoreAnswer::Verdict::kExpired);
+  EXPECT_EQ(ErrorReason(codec_.Decode({1, create}, "a1", response).status), "REQUEST_STORE_MISMATCH");
+  AddExistingKey(&response, "id", "b2");
+  EXPECT_EQ(ErrorReason(codec_.Decode({1, create}, "a1", response).status), "REQUEST_STORE_MISMATCH");
 }
 
 TEST_F(EtcdCodecTest, ReportsAMissingClockAsDataCorruption) {
@@ -62,6 +65,7 @@ TEST_F(EtcdCodecTest, ReportsAnUnexpectedKeyAsDataCorruption) {
        {std::string("/lamppost/rpc/fleet/records/x"), std::string("elsewhere"),
         std::string("/lamppost/rpc/fleet/records/00000000-0001-7000-0000-00000000000A")}) {
     TxnResponse response;
+    response.set_succeeded(true);
     AddExistingKey(&response, key, "value");
     EXPECT_EQ(Reason(ScanRecords{}, response), "DATA_CORRUPT") << key;
     EXPECT_EQ(Reason(GetRecord{IdAt(1)}, response), "DATA_CORRUPT") << key;
@@ -75,24 +79,25 @@ TEST_F(EtcdCodecTest, ReportsAMissingRevisionAsDataCorruption) {
   EXPECT_EQ(Reason(GetRecord{IdAt(1)}, response), "");
   response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_mod_revision(0);
   EXPECT_EQ(Reason(GetRecord{IdAt(1)}, response), "DATA_CORRUPT");
-  EXPECT_EQ(Reason(ScanRecords{}, response), "DATA_CORRUPT");
   response.set_succeeded(true);
+  EXPECT_EQ(Reason(ScanRecords{}, response), "DATA_CORRUPT");
   EXPECT_EQ(Reason(CreateRecord{IdAt(1), ""}, response), "DATA_CORRUPT");
   EXPECT_EQ(Reason(ReplaceRecord{IdAt(1), 7, ""}, response), "DATA_CORRUPT");
   response.mutable_header()->set_revision(8);
-  EXPECT_EQ(codec_.Decode({1, CreateRecord{IdAt(1), ""}}, response).revision, 8u);
+  EXPECT_EQ(Decode(CreateRecord{IdAt(1), ""}, response).revision, 8u);
 }
 
 TEST_F(EtcdCodecTest, ReturnsAtMostTheRequestedNumberOfRecords) {
   TxnResponse response;
   AddExistingKey(&response, codec_.RecordKey(IdAt(1)), "value");
-  EXPECT_EQ(codec_.Decode({1, ScanRecords{std::nullopt, 1}}, response).records.size(), 1u);
-  EXPECT_EQ(codec_.Decode({1, ScanRecords{std::nullopt, 0}}, response).records.size(), 0u);
+  response.set_succeeded(true);
+  EXPECT_EQ(Decode(ScanRecords{std::nullopt, 1}, response).records.size(), 1u);
+  EXPECT_EQ(Decode(ScanRecords{std::nullopt, 0}, response).records.size(), 0u);
 }
 
 TEST_F(EtcdCodecTest, ReadsTheClockOnlyIfAllMetadataIsValid) {
   TxnResponse response;
-  AddExistingKey(&response, "format", "1");
+  AddExistingKey(&response, "format", "2");
   AddExistingKey(&response, "clock", number_);
   EXPECT_EQ(codec_.DecodeReadClock(response).value(), 7u);
   // The last one is a valid number, but leaves no counters above it.
@@ -100,7 +105,7 @@ TEST_F(EtcdCodecTest, ReadsTheClockOnlyIfAllMetadataIsValid) {
     response.mutable_responses(1)->mutable_response_range()->mutable_kvs(0)->set_value(clock);
     EXPECT_EQ(ErrorReason(codec_.DecodeReadClock(response).status()), "DATA_CORRUPT") << clock;
   }
-  response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_value("2");
+  response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_value("3");
   EXPECT_EQ(ErrorReason(codec_.DecodeReadClock(response).status()), "FORMAT_UNKNOWN");
   EXPECT_EQ(ErrorReason(codec_.DecodeReadClock(TxnResponse()).status()), "DATA_CORRUPT");
 }

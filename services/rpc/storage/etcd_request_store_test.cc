@@ -157,6 +157,28 @@ TEST_F(EtcdRequestStoreTest, KeepsFleetsSeparate) {
   EXPECT_FALSE(other->Do(FindOwner{witness_->store().owner()}).owner_is_alive);
 }
 
+TEST_F(EtcdRequestStoreTest, BecomesUnusableIfEtcdIsEmptied) {
+  ASSERT_NE(witness_->Do(CreateRecord{testing::RandomId(1), "has run"}).revision, 0u);
+  etcdserverpb::TxnRequest request;
+  etcdserverpb::DeleteRangeRequest* const all = request.add_success()->mutable_request_delete_range();
+  all->set_key(absl::StrCat("/lamppost/rpc/", options_.address.name, "/"));
+  all->set_range_end(absl::StrCat("/lamppost/rpc/", options_.address.name, "0"));
+  ASSERT_OK(EtcdChannels(options_.address.endpoints).Txn(kLimit, request).status());
+  const auto expect_unusable = [&] {
+    for (const StoreOperation& operation :
+         std::vector<StoreOperation>{CreateRecord{testing::RandomId(1), "again"}, GetRecord{Id(1)},
+                                     FindOwner{"x"}, ReserveClock{9}}) {
+      EXPECT_EQ(ErrorReason(witness_->Do(operation).status), "REQUEST_STORE_MISMATCH");
+    }
+  };
+  expect_unusable();
+  const auto next = NewClient(options_);
+  ASSERT_OK(next->Start());
+  EXPECT_NE(next->store().id(), witness_->store().id());
+  expect_unusable();
+  EXPECT_TRUE(next->Do(ScanRecords{}).records.empty());
+}
+
 // All servers of a fleet share one clock. A new server continues above everything that any of them has
 // reserved.
 TEST_F(EtcdRequestStoreTest, SharesTheClockWithinAFleet) {

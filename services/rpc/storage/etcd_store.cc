@@ -15,6 +15,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/storage/etcd_channels.h"
@@ -80,12 +81,15 @@ absl::Status EtcdRequestStore::Start(AnswerFn on_answers) {
 }
 
 absl::Status EtcdRequestStore::SetUp() {
-  const auto made = channels_.Txn(kSetUpCallTimeout, codec_.EncodeSetUp());
+  const auto made = channels_.Txn(kSetUpCallTimeout, codec_.EncodeSetUp(RandomName()));
   if (!made.ok()) return made.status();
   const auto read = channels_.Txn(kSetUpCallTimeout, codec_.EncodeReadClock());
   if (!read.ok()) return read.status();
   const absl::StatusOr<uint64_t> limit = codec_.DecodeReadClock(*read);
   if (!limit.ok()) return limit.status();
+  const absl::StatusOr<std::string> id = codec_.DecodeStoreId(*read);
+  if (!id.ok()) return id.status();
+  id_ = *id;
   clock_start_ = *limit;
   reservations_ = codec_.DecodeReservations(*read);
   return absl::OkStatus();
@@ -96,7 +100,7 @@ absl::Status EtcdRequestStore::SetUp() {
 void EtcdRequestStore::Stop() {
   Finish(EtcdLease::End::kRevoke);
   if (const std::optional<uint64_t> counter = std::exchange(last_counter_, std::nullopt))
-    channels_.Txn(kSetUpCallTimeout, codec_.EncodeReleaseClock(*counter, reservations_)).IgnoreError();
+    channels_.Txn(kSetUpCallTimeout, codec_.EncodeReleaseClock(*counter, id_, reservations_)).IgnoreError();
 }
 
 // Ends the lease last, so that operations in progress belong to a live server.
@@ -145,7 +149,7 @@ void EtcdRequestStore::Send(std::vector<OperationOrder::Begun> begun) {
     call->sequence = next.sequence;
     call->operation = std::move(next.operation);
     call->endpoint = channels_.present();
-    call->request = codec_.Encode(call->operation.operation);
+    call->request = codec_.Encode(call->operation.operation, id_);
     SetTimeout(absl::Milliseconds(options_.call_timeout_ms), &call->context);
     channels_.endpoint(call->endpoint)
         .kv->async()
@@ -159,7 +163,7 @@ void EtcdRequestStore::Send(std::vector<OperationOrder::Begun> begun) {
 void EtcdRequestStore::Answered(std::shared_ptr<Call> call, const grpc::Status& status) {
   StoreAnswer answer;
   if (absl::Status result = channels_.CheckResult(call->endpoint, status); result.ok()) {
-    answer = codec_.Decode(call->operation, call->response);
+    answer = codec_.Decode(call->operation, id_, call->response);
     if (std::holds_alternative<ReserveClock>(call->operation.operation)) ++reservations_;
   } else {
     answer.number = call->operation.number;

@@ -49,6 +49,7 @@ class EtcdRequestStore : public RequestStore {
   // Takes effect only if no other server has reserved counters since this one started.
   void ReleaseClockAtStop(uint64_t counter) override { last_counter_ = counter; }
   void Submit(std::vector<NumberedOperation> operations) override ABSL_LOCKS_EXCLUDED(mutex_);
+  std::string id() const override { return id_; }
   // Changes if etcd has considered this server dead.
   std::string owner() const override { return lease_.owner(); }
   // Above all counters that any of the servers has reserved.
@@ -69,6 +70,7 @@ class EtcdRequestStore : public RequestStore {
   EtcdChannels channels_;
   EtcdLease lease_;
   AnswerFn on_answers_;
+  std::string id_;
   uint64_t clock_start_ = 0;
   std::optional<uint64_t> last_counter_;
   // The reservations of all servers before Start, and those of this one that etcd has confirmed.

@@ -51,6 +51,7 @@ absl::Status LocalRequestStore::Start(AnswerFn on_answers) {
     storage_.reset();
     return status;
   }
+  id_ = records_->id();
   clock_start_ = records_->clock_limit();
   const auto run = [this](const std::vector<NumberedOperation>& group) { return RunGroup(group); };
   worker_.Start(run, std::move(on_answers));

@@ -41,6 +41,7 @@ class LocalRequestStore : public RequestStore {
   void Stop() override;
   void ReleaseClockAtStop(uint64_t counter) override { last_counter_ = counter; }
   void Submit(std::vector<NumberedOperation> operations) override;
+  std::string id() const override { return id_; }
   // New with each Start. All earlier owners are dead, because only one process can open the storage.
   std::string owner() const override { return owner_; }
   uint64_t clock_start() const override { return clock_start_; }
@@ -53,6 +54,7 @@ class LocalRequestStore : public RequestStore {
 
   const OpenFn open_;
   const CheckRoomFn check_room_;
+  std::string id_;
   std::string owner_;
   uint64_t clock_start_ = 0;
   std::optional<uint64_t> last_counter_;

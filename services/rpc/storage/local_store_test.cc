@@ -187,12 +187,12 @@ TEST_F(RocksDbRequestStoreTest, KvNodeRejectsARequestStoreDirectory) {
   client_.reset();
   const absl::Status status = OpenNode(OpenStorage().get());
   EXPECT_EQ(ErrorReason(status), "FORMAT_UNKNOWN");
-  EXPECT_NE(status.message().find("request-store-1"), std::string::npos) << status;
+  EXPECT_NE(status.message().find("request-store-2"), std::string::npos) << status;
 }
 
 TEST_F(RocksDbRequestStoreTest, RejectsAnUnknownFormatVersion) {
   kv::WriteBatch batch;
-  batch.Put(kv::Space::kMeta, "format", "request-store-2");
+  batch.Put(kv::Space::kMeta, "format", "request-store-3");
   ASSERT_TRUE(OpenStorage()->Commit(batch, kv::Durability::kSync).ok());
   EXPECT_EQ(ErrorReason(TryStart()), "FORMAT_UNKNOWN");
 }

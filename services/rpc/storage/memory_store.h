@@ -12,6 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "services/common/host.h"
 #include "services/rpc/core/record_table.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/storage/group_worker.h"
@@ -25,6 +26,7 @@ class MemoryRecords {
   MemoryRecords(const MemoryRecords&) = delete;
   MemoryRecords& operator=(const MemoryRecords&) = delete;
 
+  const std::string& id() const { return id_; }
   std::vector<StoreAnswer> Apply(const std::vector<NumberedOperation>& operations)
       ABSL_LOCKS_EXCLUDED(mutex_);
   // Returns a new name, whose owner is alive.
@@ -34,6 +36,7 @@ class MemoryRecords {
   RecordTable Snapshot() const ABSL_LOCKS_EXCLUDED(mutex_);
 
  private:
+  const std::string id_ = RandomName();
   mutable absl::Mutex mutex_;
   RecordTable table_ ABSL_GUARDED_BY(mutex_);
   uint64_t last_owner_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -48,6 +51,7 @@ class MemoryRequestStore : public RequestStore {
   absl::Status Start(AnswerFn on_answers) override;
   void Stop() override;
   void Submit(std::vector<NumberedOperation> operations) override;
+  std::string id() const override { return records_->id(); }
   std::string owner() const override { return owner_; }
   uint64_t clock_start() const override { return clock_start_; }
 

@@ -16,6 +16,7 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/expiry_bounds.h"
 #include "services/rpc/core/request_id.h"
@@ -29,11 +30,14 @@ namespace {
 using kv::Space;
 
 constexpr char kFormatKey[] = "format";
+constexpr char kIdKey[] = "id";
 constexpr char kStateKey[] = "state";
 constexpr char kExpiryBoundPrefix[] = "expiry/";     // The day follows, so that keys are ordered by day.
 constexpr char kExpiryBoundPrefixEnd[] = "expiry0";  // The first key after all expiry bounds.
 // The format of a node's store is a plain number.
-constexpr char kFormat[] = "request-store-1";
+constexpr char kFormat[] = "request-store-2";
+// Has no id, and is otherwise a part of the present format.
+constexpr char kPreviousFormat[] = "request-store-1";
 // No server reaches a greater revision, so such a state is damaged.
 constexpr uint64_t kRevisionMax = UINT64_MAX / 2;
 
@@ -99,14 +103,22 @@ absl::Status StagedRecords::Load() {
   const absl::StatusOr<std::optional<std::string>> format = storage_->Get(Space::kMeta, kFormatKey);
   if (!format.ok()) return format.status();
   if (!*format) return CreateState();
-  if (**format != kFormat) return UnknownFormat(**format);
+  if (**format != kFormat && **format != kPreviousFormat) return UnknownFormat(**format);
   const absl::StatusOr<std::optional<std::string>> text = storage_->Get(Space::kMeta, kStateKey);
   if (!text.ok()) return text.status();
   if (!*text) return Damaged("its state is missing");
   absl::StatusOr<State> state = Decode(**text);
   if (!state.ok()) return state.status();
   state_ = *state;
-  return LoadExpiryBounds();
+  if (absl::Status status = LoadExpiryBounds(); !status.ok()) return status;
+  return **format == kFormat ? LoadId() : CreateId();
+}
+
+absl::Status StagedRecords::LoadId() {
+  const absl::StatusOr<std::optional<std::string>> id = storage_->Get(Space::kMeta, kIdKey);
+  if (!id.ok()) return id.status();
+  id_ = id->value_or("");
+  return IsStoreId(id_) ? absl::OkStatus() : Damaged("its id cannot be read");
 }
 
 absl::Status StagedRecords::LoadExpiryBounds() {
@@ -129,8 +141,14 @@ absl::Status StagedRecords::CreateState() {
     if (!cursor->status().ok()) return cursor->status();
     if (cursor->Valid()) return Damaged("its format is missing");
   }
+  return CreateId();
+}
+
+absl::Status StagedRecords::CreateId() {
+  id_ = RandomName();
   kv::WriteBatch batch;
   batch.Put(Space::kMeta, kFormatKey, kFormat);
+  batch.Put(Space::kMeta, kIdKey, id_);
   batch.Put(Space::kMeta, kStateKey, Encode(state_));
   return storage_->Commit(batch, kv::Durability::kSync);
 }

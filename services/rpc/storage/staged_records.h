@@ -1,8 +1,8 @@
 // Request records over a kv::Storage. Applies operations in order to the stored and staged records; a commit
 // makes all staged changes durable at once.
 //
-// Layout (docs/internals/on-disk-format.md): meta has `format`, `state` (clock limit, revision) and an expiry
-// bound for each day. data maps the 16 bytes of an id to the record's revision and value.
+// Layout (docs/internals/on-disk-format.md): meta has `format`, `id`, `state` (clock limit, revision) and an
+// expiry bound for each day. data maps the 16 bytes of an id to the record's revision and value.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_STORAGE_STAGED_RECORDS_H_
@@ -42,6 +42,8 @@ class StagedRecords {
   // can be used.
   absl::Status Commit();
 
+  // RequestStore::id.
+  const std::string& id() const { return id_; }
   uint64_t clock_limit() const { return state_.clock_limit; }
   // Stages a new limit, which may be lower.
   void SetClockLimit(uint64_t limit);
@@ -56,6 +58,8 @@ class StagedRecords {
   static absl::StatusOr<State> Decode(absl::string_view text);
 
   absl::Status CreateState();
+  absl::Status CreateId();
+  absl::Status LoadId();
   absl::Status LoadExpiryBounds();
   bool IsExpired(const RequestId& id) const;
   absl::StatusOr<std::optional<StoredRecord>> Get(const RequestId& id) const;
@@ -71,6 +75,7 @@ class StagedRecords {
 
   kv::Storage* const storage_;
   const std::string owner_;
+  std::string id_;
   State state_;
   bool state_changed_ = false;
   ExpiryBounds expiry_bounds_;                               // Including staged bounds.

@@ -305,6 +305,17 @@ TEST_P(RequestStoreContractTest, ReportsOnlyTheCurrentOwnerAsAlive) {
   EXPECT_FALSE(Do(FindOwner{first}).owner_is_alive);
 }
 
+TEST_P(RequestStoreContractTest, KeepsItsIdAsLongAsItsRecords) {
+  const std::string id = client_->store().id();
+  EXPECT_TRUE(IsStoreId(id)) << id;
+  CrashAndReopen();
+  EXPECT_EQ(client_->store().id(), id);
+  client_.reset();
+  place_ = GetParam().make();
+  client_ = NewClient();
+  EXPECT_NE(client_->store().id(), id);
+}
+
 TEST_P(RequestStoreContractTest, NeverReissuesReservedCounters) {
   EXPECT_EQ(client_->store().clock_start(), 0u);
   ExpectVerdict(Verdict::kDone, ReserveClock{1'000'000});
@@ -377,6 +388,7 @@ TEST_P(RequestStoreContractTest, StopAnswersAllSubmittedOperations) {
 // If a client retries at another server of the fleet, that server finds the record.
 TEST_P(SharedStoreContractTest, SharesRecordsWithinAFleet) {
   const std::unique_ptr<StoreClient> other = NewClient();
+  EXPECT_EQ(other->store().id(), client_->store().id());
   const uint64_t revision = Create(IdAt(1000), "here");
   const StoreAnswer found = other->Do(CreateRecord{IdAt(1000), "there"});
   EXPECT_EQ(found.verdict, Verdict::kConflict);
