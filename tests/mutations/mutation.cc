@@ -252,6 +252,20 @@ constexpr Description kAll[] = {
     {Mutation::kAgeBeforeJoin, Part::kFunctions, "age-before-join"},
     // Counters in the records of other servers do not move the clock.
     {Mutation::kRecordNotObserved, Part::kFunctions, "record-not-observed"},
+    // The id of a failed run is returned, although its program has started.
+    {Mutation::kStartedIdReturned, Part::kFunctions, "started-id-returned"},
+    // The id of an interrupted run is returned if its repetition does not start.
+    {Mutation::kTakenOverIdReturned, Part::kFunctions, "taken-over-id-returned"},
+    // An id is reported as unused, although its deletion may have met a changed record.
+    {Mutation::kReturnNotConfirmed, Part::kFunctions, "return-not-confirmed"},
+    // The sweep ignores a record that a late duplicate has created.
+    {Mutation::kStrayRecordKept, Part::kFunctions, "stray-record-kept"},
+    // A retry goes to the end of the queue.
+    {Mutation::kRetryLosesPlace, Part::kFunctions, "retry-loses-place"},
+    // Calls are queued in the order in which the store answers their lookups.
+    {Mutation::kLookupLosesPlace, Part::kFunctions, "lookup-loses-place"},
+    // A queued call gets a slot after its caller has left.
+    {Mutation::kVacantPlaceStarts, Part::kFunctions, "vacant-place-starts"},
 
     // A former primary keeps the writes that its successor lacks.
     {Mutation::kNoUndo, Part::kStore, "no-undo"},

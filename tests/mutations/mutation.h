@@ -142,6 +142,13 @@ enum class Mutation {
   kQueueUnbounded,
   kAgeBeforeJoin,
   kRecordNotObserved,
+  kStartedIdReturned,
+  kTakenOverIdReturned,
+  kReturnNotConfirmed,
+  kStrayRecordKept,
+  kRetryLosesPlace,
+  kLookupLosesPlace,
+  kVacantPlaceStarts,
 
   kNoUndo,
   kNoFencing,

@@ -43,11 +43,11 @@ RequestId Client::Mint() {
   return RequestId(bytes);
 }
 
-Request Client::NewRequest() {
+Request Client::NewRequest(const std::string& method) {
   Request request;
   request.client = index_;
   request.id = Mint();
-  request.method = SimFunctions()[random_.Below(SimFunctions().size())].spec.name;
+  request.method = method;
   request.params = Json{{"n", random_.Below(100)}};
   return request;
 }
@@ -70,9 +70,9 @@ Request Client::Reused() {
   return request;
 }
 
-void Client::Begin() {
+void Client::Begin(const std::string& method) {
   Job job;
-  job.request = !env_.calls->empty() && random_.Percent(12) ? Reused() : NewRequest();
+  job.request = !env_.calls->empty() && random_.Percent(12) ? Reused() : NewRequest(method);
   env_.calls->push_back(job.request);
   jobs_.push_back(std::move(job));
   if (!down_) Try(jobs_.size() - 1);

@@ -31,8 +31,8 @@ class Client {
 
   Client(size_t index, Environment environment, Random random);
 
-  // Starts a new call. Sometimes it reuses the id of an earlier one.
-  void Begin();
+  // Starts a new call of this function. Sometimes it reuses the id of an earlier call instead.
+  void Begin(const std::string& method);
   void Receive(const Response& response);
   void Crash(uint64_t for_ms);
   void MoveWall(int64_t by_ms) { skew_ms_ += by_ms; }
@@ -53,7 +53,7 @@ class Client {
   };
 
   RequestId Mint();
-  Request NewRequest();
+  Request NewRequest(const std::string& method);
   Request Reused();
   size_t ServerFor(const RequestId& id);
   void Try(size_t job);

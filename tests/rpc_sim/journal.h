@@ -32,47 +32,52 @@ namespace lamppost::rpc::sim {
   X(kReused, "I11", "a call with other params or another method neither starts nor gets the outcome")    \
   X(kClock, "I1", "counters order the start of a run, its end and its reply")                            \
   X(kUnique, "I2", "no counter is issued twice, and later incarnations issue greater ones")              \
+  X(kReturned, "returned", "an id is returned only if it has never run, and durably before the reply")   \
+  X(kOrder, "order", "at one server, the calls of a function get slots in the order of arrival")         \
+  X(kWanted, "wanted", "a call gets a slot only while a caller waits")                                   \
   X(kReplies, "replies", "each waiting caller gets one reply")                                           \
   X(kBounds, "bounds", "runs and queues stay within their limits")                                       \
   X(kLiveness, "I14", "after the faults, all calls are answered and all servers idle in bounded time")
 
 // One line each: the constant and the name.
-#define LAMPPOST_RPC_SIM_FAULTS(X)                              \
-  X(kRequestLost, "request lost")                               \
-  X(kRepeated, "request repeated")                              \
-  X(kRepeatedLate, "request repeated after its id has expired") \
-  X(kOvertaken, "message overtaken")                            \
-  X(kSlow, "message slow")                                      \
-  X(kCut, "server cut off from the store")                      \
-  X(kStoreRequestLost, "operation lost")                        \
-  X(kStoreAnswerLost, "operation applied, answer lost")         \
-  X(kStoreLate, "operation applied after its error")            \
-  X(kReplyLost, "reply lost")                                   \
-  X(kCrashBeforeInput, "crash before an input")                 \
-  X(kCrashAfterInput, "crash before an output is taken")        \
-  X(kCrashBeforeOutput, "crash before an output is executed")   \
-  X(kCrashAfterOutput, "crash between outputs")                 \
-  X(kKilled, "server killed")                                   \
-  X(kStopped, "orderly stop")                                   \
-  X(kCrashInRun, "crash during a run")                          \
-  X(kUnsyncedLost, "operation lost in a crash")                 \
-  X(kUnsyncedKept, "operation kept, answer lost in a crash")    \
-  X(kStoreFails, "commit fails")                                \
-  X(kOutage, "shared store down")                               \
-  X(kPause, "pause")                                            \
-  X(kLeaseLost, "lease lost by a running server")               \
-  X(kWallJump, "wall clock jumps")                              \
-  X(kSiteJump, "all wall clocks 400 days ahead or behind")      \
-  X(kSkew, "client with a wrong clock")                         \
-  X(kBusy, "rejected because of overload")                      \
-  X(kStoreFull, "rejected because the store is full")           \
-  X(kClientCrash, "client crash")                               \
-  X(kLeft, "caller left")                                       \
-  X(kTwoAttempts, "two attempts at once")                       \
-  X(kReuse, "id reused")                                        \
-  X(kClockJump, "client with a counter far ahead")              \
-  X(kRetriedLate, "call repeated after its id has expired")     \
-  X(kSwap, "functions replaced")                                \
+#define LAMPPOST_RPC_SIM_FAULTS(X)                                     \
+  X(kRequestLost, "request lost")                                      \
+  X(kRepeated, "request repeated")                                     \
+  X(kRepeatedLate, "request repeated after its id has expired")        \
+  X(kOvertaken, "message overtaken")                                   \
+  X(kSlow, "message slow")                                             \
+  X(kCut, "server cut off from the store")                             \
+  X(kStoreRequestLost, "operation lost")                               \
+  X(kStoreAnswerLost, "operation applied, answer lost")                \
+  X(kStoreLate, "operation applied after its error")                   \
+  X(kCreatedLate, "creation of a record applied much later, or twice") \
+  X(kNotStarted, "program cannot be started")                          \
+  X(kReplyLost, "reply lost")                                          \
+  X(kCrashBeforeInput, "crash before an input")                        \
+  X(kCrashAfterInput, "crash before an output is taken")               \
+  X(kCrashBeforeOutput, "crash before an output is executed")          \
+  X(kCrashAfterOutput, "crash between outputs")                        \
+  X(kKilled, "server killed")                                          \
+  X(kStopped, "orderly stop")                                          \
+  X(kCrashInRun, "crash during a run")                                 \
+  X(kUnsyncedLost, "operation lost in a crash")                        \
+  X(kUnsyncedKept, "operation kept, answer lost in a crash")           \
+  X(kStoreFails, "commit fails")                                       \
+  X(kOutage, "shared store down")                                      \
+  X(kPause, "pause")                                                   \
+  X(kLeaseLost, "lease lost by a running server")                      \
+  X(kWallJump, "wall clock jumps")                                     \
+  X(kSiteJump, "all wall clocks 400 days ahead or behind")             \
+  X(kSkew, "client with a wrong clock")                                \
+  X(kBusy, "rejected because of overload")                             \
+  X(kStoreFull, "rejected because the store is full")                  \
+  X(kClientCrash, "client crash")                                      \
+  X(kLeft, "caller left")                                              \
+  X(kTwoAttempts, "two attempts at once")                              \
+  X(kReuse, "id reused")                                               \
+  X(kClockJump, "client with a counter far ahead")                     \
+  X(kRetriedLate, "call repeated after its id has expired")            \
+  X(kSwap, "functions replaced")                                       \
   X(kKillTooLate, "a run ends by itself despite a kill")
 
 enum class CheckId {

@@ -37,6 +37,13 @@ namespace lamppost::rpc::sim {
       {"queue-unbounded", {"bounds"}},
       {"age-before-join", {"expired"}, 2049},
       {"record-not-observed", {"I1"}},
+      {"started-id-returned", {"returned", "I10a"}},
+      {"taken-over-id-returned", {"returned"}},
+      {"return-not-confirmed", {"returned"}},
+      {"stray-record-kept", {"I14"}},
+      {"retry-loses-place", {"order"}},
+      {"lookup-loses-place", {"order"}},
+      {"vacant-place-starts", {"wanted"}},
   };
   return table;
 }

@@ -1,13 +1,14 @@
 #include "tests/rpc_sim/oracle.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "services/common/error.h"
+#include "services/rpc/core/call_errors.h"
 
 namespace lamppost::rpc::sim {
 namespace {
 
-constexpr char kShutDown[] = "SHUT_DOWN";
 constexpr uint64_t kDayMs = uint64_t{24} * 3600 * 1000;
 
 // Returns the number of the run that the outcome names. Nothing: the outcome is unknown, or an error without
@@ -57,6 +58,7 @@ void Oracle::StoredRunning(const RequestId& id, Facts* facts, const Record& reco
     journal_.Expect(CheckId::kRepeat, !is_alive_(before.owner), Name(id), " is taken over from ",
                     before.owner, ", which is alive");
     journal_.Count("takeovers");
+    facts->is_taken_over = true;
   }
   facts->recorded.insert({record.owner, record.run});
 }
@@ -71,6 +73,11 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
   }
   facts->outcome = outcome;
   if (outcome.kind != Outcome::Kind::kUnknown || !facts->stored) return;
+  if (outcome.error.message == StrayRecordOutcome().error.message) {
+    journal_.Count("stray records");
+    return journal_.Expect(CheckId::kUnknown, facts->starts.empty() && !facts->returned.empty(), Name(id),
+                           " counts as stray, but has started or was never returned");
+  }
   const std::string& owner = facts->stored->owner;
   const bool shut_down = outcome.error.reason == kShutDown;
   journal_.Count(shut_down ? "unknown, shut down" : "unknown, crashed");
@@ -80,11 +87,24 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
                   " has an unknown outcome, although it is idempotent");
 }
 
-void Oracle::Deleted(const RequestId& id) {
+void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
   Facts& facts = ids_[id];
-  // An orderly stop removes records whose run has not started. Such an id may be recorded again.
+  const Record record = *std::exchange(facts.stored, std::nullopt);
   facts.outcome_deleted |= facts.outcome.has_value();
-  facts.stored.reset();
+  if (expiry_bound_ms != 0) {
+    return journal_.Expect(CheckId::kReturned, facts.outcome || !is_alive_(record.owner), Name(id),
+                           " expires without an outcome, although its owner is alive");
+  }
+  journal_.Count("ids returned");
+  journal_.Expect(CheckId::kReturned, facts.starts.empty() && !facts.is_taken_over && !facts.outcome,
+                  Name(id), " is returned after a start, a takeover or an outcome");
+  facts.returned.insert({record.owner, record.run});
+}
+
+bool Oracle::IsReturned(const IncarnationFacts& incarnation, const Facts& facts, RunId run) const {
+  return std::any_of(incarnation.owners.begin(), incarnation.owners.end(), [&](const std::string& owner) {
+    return facts.returned.count({owner, run}) > 0;
+  });
 }
 
 void Oracle::ExpiryBoundRaised(uint64_t expiry_bound_ms) {
@@ -111,6 +131,8 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
         return facts.recorded.count({owner, request.run}) > 0;
       });
   journal_.Expect(CheckId::kRecorded, recorded, Name(request.id), " starts before its record is durable");
+  journal_.Expect(CheckId::kReturned, !IsReturned(incarnation, facts, request.run), Name(request.id),
+                  " starts after it was returned");
   // The check is per incarnation, because servers have different clocks. It does not apply if wall clocks
   // jump: once a clock has been set back, the id is no longer too old.
   journal_.Expect(
@@ -130,6 +152,10 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
                   " times concurrently at S", incarnation.server);
   journal_.Count("runs");
   return start;
+}
+
+void Oracle::NotStarted(const IncarnationFacts& incarnation, const RunRequest& request) {
+  ids_[request.id].not_started[incarnation.owners.front()] = request.run;
 }
 
 void Oracle::TookEffect(uint64_t start) {
@@ -204,8 +230,10 @@ void Oracle::CheckOutcome(const RequestId& id, const Facts& facts, const Outcome
   journal_.Count("replies with an outcome");
   const std::optional<uint64_t> start = StartOf(outcome);
   if (!start) {
-    journal_.Expect(CheckId::kAcknowledged, outcome.kind == Outcome::Kind::kUnknown || !facts.starts.empty(),
-                    Name(id), " has an error as its outcome, but never started");
+    const bool is_explained =
+        outcome.error.reason == "NOT_EXECUTABLE" ? !facts.not_started.empty() : !facts.starts.empty();
+    journal_.Expect(CheckId::kAcknowledged, outcome.kind == Outcome::Kind::kUnknown || is_explained, Name(id),
+                    " has an error as its outcome, but never started");
     return;
   }
   const bool known = *start < runs_.size() && runs_[*start].id == id;
@@ -230,6 +258,12 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
     if (too_old) ids_[request.id].too_old_for.insert(incarnation.owners.front());
     return journal_.Expect(CheckId::kExpired, too_old || facts.outcome_deleted || facts.expired,
                            Name(request.id), " is rejected as expired without a reason: ", status.message());
+  }
+  if (reason == "RUN_NOT_STARTED") {
+    const auto run = facts.not_started.find(incarnation.owners.front());
+    return journal_.Expect(CheckId::kReturned,
+                           run != facts.not_started.end() && IsReturned(incarnation, facts, run->second),
+                           Name(request.id), " is reported as unused, but its record was not deleted");
   }
   if (reason == "REQUEST_STORE_FULL") return journal_.Strike(Fault::kStoreFull);
   if (status.code() == absl::StatusCode::kResourceExhausted) journal_.Strike(Fault::kBusy);

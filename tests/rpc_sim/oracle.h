@@ -41,13 +41,14 @@ class Oracle {
 
   // Changes in the store. Called once they are durable.
   void Stored(const RequestId& id, const std::string& value);
-  void Deleted(const RequestId& id);
+  void Deleted(const RequestId& id, uint64_t expiry_bound_ms);
   void ExpiryBoundRaised(uint64_t expiry_bound_ms);
   // The store has no record of the id and reports it as expired.
   void FoundExpired(const RequestId& id);
 
   // Events of runs. Started returns the run's number in the oracle, which the run's outcome contains.
   uint64_t Started(const IncarnationFacts& incarnation, const FunctionSpec& spec, const RunRequest& request);
+  void NotStarted(const IncarnationFacts& incarnation, const RunRequest& request);
   void TookEffect(uint64_t start);
   void RunEnded(uint64_t start);
   void IncarnationEnded(const IncarnationFacts& incarnation);
@@ -78,6 +79,10 @@ class Oracle {
     std::optional<Record> stored;
     std::optional<Outcome> outcome;                       // The first durable one.
     std::set<std::pair<std::string, uint64_t>> recorded;  // Owner and run number of each record.
+    std::set<std::pair<std::string, uint64_t>> returned;  // Those that were deleted to return the id.
+    // The latest run that has failed to start in each incarnation, by its first owner name.
+    std::map<std::string, RunId> not_started;
+    bool is_taken_over = false;
     std::vector<uint64_t> starts;
     std::string started_call;     // Method and params of its runs.
     std::set<std::string> calls;  // The methods and params of its calls.
@@ -94,6 +99,7 @@ class Oracle {
   void CheckStamp(const Timestamp& stamp, const std::string& event);
   void CheckOutcome(const RequestId& id, const Facts& facts, const Outcome& outcome, uint64_t clock);
   void CheckRefusal(const IncarnationFacts& incarnation, const Request& request, const absl::Status& status);
+  bool IsReturned(const IncarnationFacts& incarnation, const Facts& facts, RunId run) const;
   bool TooOld(const IncarnationFacts& incarnation, const RequestId& id) const;
   std::string Name(const RequestId& id) const { return ToString(id); }
 

@@ -11,6 +11,14 @@ void Runs::After(uint64_t delay_us, Scheduler::Action action) {
 }
 
 void Runs::Start(RunRequest request, RunSink* sink) {
+  if (env_.fails_to_start()) {
+    env_.journal->Strike(Fault::kNotStarted);
+    env_.journal->Log("S", env_.incarnation->server, " cannot start ", ToString(request.id));
+    env_.oracle->NotStarted(*env_.incarnation, request);
+    FunctionError error;
+    error.reason = kNotStarted;
+    return After(random_.Below(30'000), [sink, run = request.run, error] { sink->Finished(run, error); });
+  }
   const uint64_t start = env_.oracle->Started(*env_.incarnation, function_.spec, request);
   const RunId run = request.run;
   env_.journal->Log("S", env_.incarnation->server, " runs ", function_.spec.name, " for ",

@@ -1,11 +1,12 @@
 // The functions of a simulated server. A run takes some time, has its effect at some moment in between, and
-// reports progress. A crash of the server interrupts it before or after the effect.
+// reports progress. A crash of the server interrupts it before or after the effect. Some runs fail to start.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_RPC_SIM_RUNS_H_
 #define LAMPPOST_TESTS_RPC_SIM_RUNS_H_
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 
@@ -25,6 +26,7 @@ class Runs : public Runnable {
     Oracle* oracle;
     const IncarnationFacts* incarnation;
     std::shared_ptr<const bool> alive;  // False once the incarnation has ended.
+    std::function<bool()> fails_to_start;
   };
 
   Runs(SimFunction function, Environment environment, Random random)

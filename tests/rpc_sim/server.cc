@@ -61,7 +61,11 @@ std::shared_ptr<const Registry> Server::MakeRegistry(std::shared_ptr<const bool>
         function.spec.repeat = random_.Percent(50) ? Repeat::kOnce : Repeat::kIdempotent;
       function.spec.concurrency_max = random_.Between(1, kConcurrencyMax);
     }
-    const Runs::Environment environment{env_.scheduler, env_.journal, env_.oracle, &facts_, alive};
+    const auto fails_to_start = [this] {
+      return !healed_ && random_.PerMille(env_.setup->rates.not_started);
+    };
+    const Runs::Environment environment{env_.scheduler, env_.journal, env_.oracle,
+                                        &facts_,        alive,        fails_to_start};
     auto made = std::make_shared<Function>();
     made->spec = function.spec;
     made->params = *kAnyParams;
@@ -77,6 +81,7 @@ void Server::Boot() {
   const uint64_t number = incarnations_ + 1;
   const std::optional<Store::Opened> opened = env_.store->Open(index_, [this, number](StoreAnswer answer) {
     Deliver(number, [this, answer = std::move(answer)](Incarnation* incarnation) {
+      incarnation->order.StoreAnswered(answer);
       incarnation->engine.StoreAnswered(answer, Now());
     });
   });
@@ -116,7 +121,10 @@ void Server::Crash(Fault how) {
 
 void Server::Stop() {
   if (incarnation_ == nullptr) return;
-  incarnation_->engine.Drain();
+  Deliver(incarnation_->number, [this](Incarnation* incarnation) {
+    incarnation->order.Drained();
+    incarnation->engine.Drain(Now());
+  });
   env_.journal->Log("S", index_, " drains");
   DeliverLater(random_.Below(200'000), [this](Incarnation* incarnation) {
     env_.oracle->KillsAll(facts_);
@@ -192,6 +200,7 @@ void Server::Deliver(uint64_t incarnation, Input input) {
   if (CrashesNow(Fault::kCrashBeforeInput)) return;
   input(incarnation_.get());
   if (incarnation_ == nullptr || CrashesNow(Fault::kCrashAfterInput)) return;
+  Collect();
   CheckBounds();
   PlanTake();
   PlanTick();
@@ -207,10 +216,11 @@ void Server::CheckBounds() {
   for (const auto& [name, function] : incarnation_->engine.registry()->functions()) {
     const size_t running = incarnation_->engine.Running(name);
     const size_t waiting = incarnation_->engine.Waiting(name);
-    env_.journal->Expect(
-        CheckId::kBounds,
-        running <= env_.setup->ConcurrencyMax(function->spec) && waiting <= function->spec.queue_max, name,
-        " at S", index_, ": ", running, " running, ", waiting, " waiting");
+    // Calls can also wait for the slots that a kept place holds back.
+    const size_t slots_max = env_.setup->ConcurrencyMax(function->spec);
+    env_.journal->Expect(CheckId::kBounds,
+                         running <= slots_max && waiting <= slots_max + function->spec.queue_max, name,
+                         " at S", index_, ": ", running, " running, ", waiting, " waiting");
     if (waiting > 0) env_.journal->Count("calls waiting for a concurrency slot");
   }
 }
@@ -225,6 +235,7 @@ void Server::PlanTick() {
   DeliverLater(delay_ms * 1000 + random_.Below(2000), [this, next_ms](Incarnation* incarnation) {
     if (incarnation->tick_at_ms != next_ms) return;
     incarnation->tick_at_ms.reset();
+    incarnation->order.Ticked(Now().steady_ms);
     incarnation->engine.Tick(Now());
     incarnation->busy_ticks =
         incarnation->engine.NextTickMs() <= Now().steady_ms ? incarnation->busy_ticks + 1 : 0;
@@ -256,6 +267,7 @@ void Server::Receive(const Request& request) {
     if (request.kind == Request::Kind::kLook) {
       incarnation->engine.Look(caller, request.id, Now());
     } else {
+      incarnation->order.Called(caller, request);
       incarnation->engine.Call(caller, {request.id, request.method, request.params, ToString(request.id)},
                                Now());
     }
@@ -280,7 +292,9 @@ void Server::Leave(Incarnation* incarnation, CallerId caller) {
   env_.journal->Strike(Fault::kLeft);
   it->second.left = true;
   it->second.left_at_take = incarnation->takes;
+  incarnation->order.Left(caller, Now().steady_ms);
   incarnation->engine.Leave(caller, Now());
+  Collect();
 }
 
 bool Server::IsPaused() const {

@@ -81,8 +81,10 @@ class Server {
   Times Now();
 
   // Execution of the engine's output (server_driver.cc).
+  void Collect();
   void PlanTake();
   void Take();
+  void Queue(const EngineOutput& output);
   void PlanExecution();
   void ExecuteNext();
   bool ExpectCaller(CallerId caller);

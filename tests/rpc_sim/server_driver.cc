@@ -19,18 +19,29 @@ void Server::PlanTake() {
   });
 }
 
+// The order of slots can be checked only if it is known which input has caused which output.
+void Server::Collect() {
+  incarnation_->outputs.push_back(incarnation_->engine.TakeOutput());
+  incarnation_->order.Produced(incarnation_->outputs.back(), Now().steady_ms);
+}
+
 void Server::Take() {
+  Collect();
+  ++incarnation_->takes;
+  for (const EngineOutput& output : std::exchange(incarnation_->outputs, {})) Queue(output);
+  PlanExecution();
+}
+
+void Server::Queue(const EngineOutput& output) {
   Incarnation* const incarnation = incarnation_.get();
-  EngineOutput output = incarnation->engine.TakeOutput();
-  ++incarnation->takes;
-  for (NumberedOperation& operation : output.operations) {
+  for (const NumberedOperation& operation : output.operations) {
     incarnation->outbox.push_back([this, operation] { env_.store->Submit(index_, operation); });
   }
-  for (EngineOutput::Start& start : output.starts) {
+  for (const EngineOutput::Start& start : output.starts) {
     incarnation->outbox.push_back(
         [incarnation, start] { start.function->runnable->Start(start.request, &incarnation->sink); });
   }
-  for (EngineOutput::Kill& kill : output.kills) {
+  for (const EngineOutput::Kill& kill : output.kills) {
     incarnation->outbox.push_back([kill] { kill.function->runnable->Kill(kill.run); });
   }
   for (const EngineOutput::Reply& reply : output.replies) {
@@ -39,7 +50,6 @@ void Server::Take() {
   for (const EngineOutput::LookReply& reply : output.look_replies) {
     if (ExpectCaller(reply.caller)) incarnation->outbox.push_back([this, reply] { Answer(reply); });
   }
-  PlanExecution();
 }
 
 void Server::PlanExecution() {

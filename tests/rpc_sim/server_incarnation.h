@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "services/clock/clock.h"
+#include "tests/rpc_sim/order_oracle.h"
 #include "tests/rpc_sim/server.h"
 
 namespace lamppost::rpc::sim {
@@ -41,12 +42,14 @@ struct Server::Incarnation {
       : number(incarnation),
         sink(server),
         clock(opened.clock_start),
-        engine(options, &clock, opened.owner, std::move(registry)) {}
+        engine(options, &clock, opened.owner, std::move(registry)),
+        order(server->env_.setup, server->env_.journal, &engine) {}
 
   const uint64_t number;
   Sink sink;
   LamportClock clock;
   Engine engine;
+  OrderOracle order;
   std::shared_ptr<bool> alive;  // Shared with the runs, which may outlive the incarnation.
   std::vector<std::shared_ptr<const Registry>> registries;  // Also previous ones: their runs may continue.
   std::map<CallerId, Caller> callers;  // Callers without a reply yet, including those that have left.
@@ -55,6 +58,7 @@ struct Server::Incarnation {
   uint64_t busy_ticks = 0;             // Consecutive ticks after which another one was due immediately.
   uint64_t takes = 0;
   bool take_planned = false;
+  std::vector<EngineOutput> outputs;         // Of each input since the latest take.
   std::deque<std::function<void()>> outbox;  // Output that was taken but not executed yet.
 };
 

@@ -20,6 +20,8 @@ Rates DrawRates(Random* random) {
   rates.store_answer_lost = Sometimes(random, 60);
   rates.store_slow = Sometimes(random, 60);
   rates.store_fails = Sometimes(random, 40);
+  rates.created_late = Sometimes(random, 300);
+  rates.not_started = Sometimes(random, 300);
   return rates;
 }
 
@@ -32,6 +34,7 @@ EngineOptions DrawEngine(Random* random) {
   options.owner_poll_max_ms = 80;
   options.store_retry_ms = 20;
   options.store_retry_max_ms = 200;
+  options.place_kept_ms = random->Between(50, 600);
   options.sweeper.retention_ms = random->Between(1500, 6000);
   options.sweeper.page_interval_ms = 30;
   options.sweeper.page_records = random->Between(2, 10);
@@ -66,7 +69,7 @@ Setup DrawSetup(uint64_t seed) {
   setup.rates = DrawRates(&random);
   setup.pauses = Sometimes(&random, 5);
   setup.kills = Sometimes(&random, 5);
-  setup.stops = Sometimes(&random, 2);
+  setup.stops = Sometimes(&random, 4);
   setup.wall_jumps = Sometimes(&random, 2);
   if (random.Percent(25)) {
     // Leaves time for ids to expire while the clocks are wrong, and for new ids once they are right again.
@@ -88,6 +91,10 @@ const std::vector<SimFunction>& SimFunctions() {
   static const auto* const kAll = [] {
     auto* const all = new std::vector<SimFunction>;
     all->push_back(Make("once", Repeat::kOnce, 60));
+    SimFunction serial = Make("serial", Repeat::kOnce, 100);
+    serial.spec.concurrency_max = 1;
+    serial.spec.queue_max = 8;
+    all->push_back(serial);
     all->push_back(Make("again", Repeat::kIdempotent, 120));
     SimFunction kill = Make("once-kill", Repeat::kOnce, 300);
     kill.spec.when_abandoned = WhenAbandoned::kKill;

@@ -44,6 +44,8 @@ struct Rates {
   uint64_t store_answer_lost = 0;
   uint64_t store_slow = 0;
   uint64_t store_fails = 0;  // For each group that a local store commits.
+  uint64_t created_late = 0;
+  uint64_t not_started = 0;
 };
 
 struct Setup {

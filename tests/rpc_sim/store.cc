@@ -50,6 +50,8 @@ StoreAnswer Store::Unavailable(uint64_t number) {
 
 StoreAnswer Store::Apply(size_t server, const NumberedOperation& operation) {
   static constexpr const char* kVerdicts[] = {"done", "conflict", "expired"};
+  std::vector<RequestId> present = IdsOf(operation.operation);
+  std::erase_if(present, [&](const RequestId& id) { return table_.records().count(id) == 0; });
   StoreAnswer answer = table_.Apply(operation);
   if (const auto* find = std::get_if<FindOwner>(&operation.operation)) {
     answer.owner_is_alive = IsAlive(find->owner);
@@ -69,8 +71,8 @@ StoreAnswer Store::Apply(size_t server, const NumberedOperation& operation) {
     env_.oracle->Stored(replace->id, replace->value);
   } else if (const auto* expiration = std::get_if<ExpireRecords>(&operation.operation)) {
     env_.oracle->ExpiryBoundRaised(expiration->expiry_bound_ms);
-    for (const auto& [id, revision] : expiration->records) {
-      if (table_.records().count(id) == 0) env_.oracle->Deleted(id);
+    for (const RequestId& id : present) {
+      if (table_.records().count(id) == 0) env_.oracle->Deleted(id, expiration->expiry_bound_ms);
     }
   }
   return answer;
@@ -198,6 +200,12 @@ void SharedStore::Submit(size_t server, NumberedOperation operation) {
         if (!std::exchange(*answered, true)) Answer(server, incarnation, Unavailable(number));
       });
   if (!IsReached(server)) return;
+  if (std::holds_alternative<CreateRecord>(operation.operation) && Chance(env_.setup->rates.created_late)) {
+    env_.journal->Strike(Fault::kCreatedLate);
+    const uint64_t delay_ms = random_.Between(1, random_.Percent(70) ? 100 : 1500);
+    env_.scheduler->AfterMs(delay_ms, [this, server, operation] { Apply(server, operation); });
+    if (random_.Percent(20)) return;  // Otherwise the operation arrives twice.
+  }
   if (Chance(env_.setup->rates.store_lost)) return env_.journal->Strike(Fault::kStoreRequestLost);
   const bool slow = Chance(env_.setup->rates.store_slow);
   const uint64_t delay_us = slow ? random_.Between(1, 2 * kTimeoutMs * 1000) : random_.Between(200, 5000);

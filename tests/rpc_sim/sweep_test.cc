@@ -27,7 +27,8 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (size_t i = 0; i < CheckNames().size(); ++i)
     EXPECT_GE(summary.tally.checked[i], 100u) << "checked too rarely: " << CheckNames()[i];
   for (const char* what : {"takeovers", "runs repeated", "unknown, crashed", "unknown, shut down",
-                           "rejected as expired", "rejected as reused", "replies replayed"}) {
+                           "rejected as expired", "rejected as reused", "replies replayed", "ids returned",
+                           "stray records", "retries at a kept place"}) {
     const auto counted = summary.tally.other.find(what);
     EXPECT_TRUE(counted != summary.tally.other.end() && counted->second >= 50) << "too rare: " << what;
   }

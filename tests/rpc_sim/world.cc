@@ -76,13 +76,23 @@ void World::MakeClients() {
 }
 
 void World::PlanJobs() {
-  const auto begin = [this] { clients_[random_.Below(clients_.size())]->Begin(); };
+  const auto any_method = [this] { return SimFunctions()[random_.Below(SimFunctions().size())].spec.name; };
+  const auto plan = [this](uint64_t at_ms, const std::string& method) {
+    scheduler_.AfterMs(at_ms, [this, method] { clients_[random_.Below(clients_.size())]->Begin(method); });
+  };
   size_t left = setup_.jobs;
   for (size_t i = 0; i < setup_.bursts && left > 10; ++i, left -= 10) {
     const uint64_t at_ms = random_.Below(setup_.active_ms);
-    for (size_t j = 0; j < 10; ++j) scheduler_.AfterMs(at_ms + random_.Below(20), begin);
+    const std::string favourite = any_method();  // Its queue fills up.
+    for (size_t j = 0; j < 10; ++j) {
+      const uint64_t delay_ms = random_.Below(20);
+      plan(at_ms + delay_ms, random_.Percent(70) ? favourite : any_method());
+    }
   }
-  for (; left > 0; --left) scheduler_.AfterMs(random_.Below(setup_.active_ms), begin);
+  for (; left > 0; --left) {
+    const uint64_t at_ms = random_.Below(setup_.active_ms);
+    plan(at_ms, any_method());
+  }
 }
 
 void World::AtRandomTimes(size_t times, std::function<void()> strike) {

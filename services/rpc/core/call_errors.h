@@ -10,6 +10,7 @@
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/rpc/core/function.h"
 #include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
@@ -25,6 +26,18 @@ inline absl::Status ShuttingDown() {
 inline absl::Status RunInterrupted() {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRunInterrupted,
                             "the server is shutting down and has interrupted the run; a retry runs it again",
+                            kRefusalRetryDelayMs);
+}
+
+inline absl::Status RunNotStarted(absl::string_view cause) {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRunNotStarted,
+                            absl::StrCat("the function has not started: ", cause), kRefusalRetryDelayMs);
+}
+
+inline absl::Status FunctionBusy(const FunctionSpec& spec) {
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kFunctionBusy,
+                            absl::StrCat(spec.name, " is busy: ", spec.concurrency_max,
+                                         " runs are in progress and ", spec.queue_max, " calls are waiting"),
                             kRefusalRetryDelayMs);
 }
 
@@ -81,6 +94,12 @@ inline constexpr char kShutDown[] = "SHUT_DOWN";
 inline Outcome ServerCrashed() {
   return UnknownOutcome(kServerCrashed,
                         "the server stopped during the run; the function may or may not have finished");
+}
+
+// For a record whose owner is alive, but has no run for it.
+inline Outcome StrayRecordOutcome() {
+  return UnknownOutcome(kServerCrashed,
+                        "after a failure of the request store, the id has a record that belongs to no run");
 }
 
 }  // namespace lamppost::rpc

@@ -83,6 +83,7 @@ TEST_F(CallLogTest, FollowsCallsThroughTheQueue) {
   EXPECT_EQ(ErrorReason(calls().at(4).abort_reason), "FUNCTION_BUSY");
   server_.Leave(queued);
   EXPECT_EQ(calls().at(3).state, State::kAborted);
+  server_.Pass(EngineOptions().place_kept_ms);
   Call(4, "once");
   Finish(server_.last_run(), "1");
   EXPECT_EQ(calls().at(4).state, State::kRunning);

@@ -1,7 +1,6 @@
 #include "services/rpc/core/concurrency_limiter.h"
 
 #include <algorithm>
-#include <deque>
 #include <optional>
 #include <string>
 
@@ -11,25 +10,31 @@
 
 namespace lamppost::rpc {
 
-bool ConcurrencyLimiter::Take(const std::string& function, size_t slots_max) {
-  const auto it = slots_.find(function);
-  if (it != slots_.end() && (it->second.taken >= slots_max || !it->second.queue.empty())) return false;
-  ++slots_[function].taken;
-  return true;
+void ConcurrencyLimiter::Enter(const std::string& function, Place place, const RequestId& id) {
+  slots_[function].queue.insert({place, id});
 }
 
-bool ConcurrencyLimiter::Wait(const std::string& function, size_t queue_max, const RequestId& id) {
-  if (waiting(function) >= queue_max) return false;
-  slots_[function].queue.push_back(id);
-  return true;
+std::optional<RequestId> ConcurrencyLimiter::Wait(const std::string& function, Place place, size_t slots_max,
+                                                  size_t queue_max) {
+  LAMPPOST_CHECK(IsQueued(function, place), "only a call in the queue can wait");
+  Slots& slots = slots_.at(function);
+  slots.waiting.insert(place);
+  const size_t free_slots = slots_max - std::min(slots_max, slots.taken);
+  if (slots.waiting.size() <= free_slots + queue_max) return std::nullopt;
+  return slots.queue.at(*slots.waiting.rbegin());
 }
 
-void ConcurrencyLimiter::Withdraw(const std::string& function, const RequestId& id) {
+bool ConcurrencyLimiter::Withdraw(const std::string& function, Place place) {
   const auto it = slots_.find(function);
-  if (it == slots_.end()) return;
-  std::deque<RequestId>& queue = it->second.queue;
-  queue.erase(std::remove(queue.begin(), queue.end(), id), queue.end());
+  if (it == slots_.end() || it->second.queue.erase(place) == 0) return false;
+  it->second.waiting.erase(place);
   DropIfUnused(function);
+  return true;
+}
+
+bool ConcurrencyLimiter::IsQueued(const std::string& function, Place place) const {
+  const auto it = slots_.find(function);
+  return it != slots_.end() && it->second.queue.contains(place);
 }
 
 void ConcurrencyLimiter::GiveBack(const std::string& function) {
@@ -41,15 +46,16 @@ void ConcurrencyLimiter::GiveBack(const std::string& function) {
 std::optional<RequestId> ConcurrencyLimiter::First(const std::string& function) const {
   const auto it = slots_.find(function);
   if (it == slots_.end() || it->second.queue.empty()) return std::nullopt;
-  return it->second.queue.front();
+  return it->second.queue.begin()->second;
 }
 
 bool ConcurrencyLimiter::TakeFirst(const std::string& function, size_t slots_max) {
-  LAMPPOST_CHECK(waiting(function) > 0, "no request waits for the function");
+  LAMPPOST_CHECK(First(function).has_value(), "the queue of the function is empty");
   Slots& slots = slots_.at(function);
   if (slots.taken >= slots_max) return false;
   ++slots.taken;
-  slots.queue.pop_front();
+  slots.waiting.erase(slots.queue.begin()->first);
+  slots.queue.erase(slots.queue.begin());
   return true;
 }
 
@@ -60,7 +66,7 @@ size_t ConcurrencyLimiter::taken(absl::string_view function) const {
 
 size_t ConcurrencyLimiter::waiting(absl::string_view function) const {
   const auto it = slots_.find(function);
-  return it == slots_.end() ? 0 : it->second.queue.size();
+  return it == slots_.end() ? 0 : it->second.waiting.size();
 }
 
 void ConcurrencyLimiter::DropIfUnused(const std::string& function) {

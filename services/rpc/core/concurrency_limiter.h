@@ -1,14 +1,18 @@
-// Limits the concurrent runs of each function, with a queue.
+// Limits the concurrent runs of each function, and keeps its other calls in the order of their arrival.
+//
+// A call in the queue counts towards the queue's limit only after Wait. Until then it may turn out to need no
+// slot, because its outcome is already stored.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_CONCURRENCY_LIMITER_H_
 #define LAMPPOST_SERVICES_RPC_CORE_CONCURRENCY_LIMITER_H_
 
 #include <cstddef>
-#include <deque>
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/strings/string_view.h"
@@ -18,19 +22,26 @@ namespace lamppost::rpc {
 
 class ConcurrencyLimiter {
  public:
-  // Takes a slot of the function if one is free and the queue is empty.
-  bool Take(const std::string& function, size_t slots_max);
-  // Joins the end of the queue. Returns false if it is full.
-  bool Wait(const std::string& function, size_t queue_max, const RequestId& id);
-  void Withdraw(const std::string& function, const RequestId& id);
+  using Place = uint64_t;  // Of one call. Lower places come first.
+
+  // Returns a place behind all earlier ones.
+  Place NewPlace() { return next_place_++; }
+  // Puts a call into the queue at its place, unless it is already there.
+  void Enter(const std::string& function, Place place, const RequestId& id);
+  // Counts the call as waiting. If more calls then wait than the free slots and the queue can hold, returns
+  // the last of them, which must be withdrawn. REQUIRES: the call is in the queue.
+  std::optional<RequestId> Wait(const std::string& function, Place place, size_t slots_max, size_t queue_max);
+  // Takes a call out of the queue. Returns false if it was not there.
+  bool Withdraw(const std::string& function, Place place);
+  bool IsQueued(const std::string& function, Place place) const;
+
+  // Returns the first call of the queue.
+  std::optional<RequestId> First(const std::string& function) const;
+  // Takes a slot for the first call, which leaves the queue. Returns false if none is free.
+  // REQUIRES: the queue is not empty.
+  bool TakeFirst(const std::string& function, size_t slots_max);
   // REQUIRES: a slot of the function is taken.
   void GiveBack(const std::string& function);
-
-  // Returns the longest waiting request.
-  std::optional<RequestId> First(const std::string& function) const;
-  // Takes a slot for the longest waiting request, which leaves the queue. Returns false if none is free.
-  // REQUIRES: a request waits.
-  bool TakeFirst(const std::string& function, size_t slots_max);
 
   size_t taken(absl::string_view function) const;
   size_t waiting(absl::string_view function) const;
@@ -38,11 +49,13 @@ class ConcurrencyLimiter {
  private:
   struct Slots {
     size_t taken = 0;
-    std::deque<RequestId> queue;
+    std::map<Place, RequestId> queue;
+    std::set<Place> waiting;  // A part of the queue.
   };
   void DropIfUnused(const std::string& function);
 
   std::map<std::string, Slots, std::less<>> slots_;  // Functions with runs or a queue.
+  Place next_place_ = 1;
 };
 
 }  // namespace lamppost::rpc

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <limits>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -51,19 +52,22 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   const auto reject = [&](const absl::Status& status) {
     call_log_.Aborted(log_number, status);
     ReplyTo(caller, status);
+    GrantSlots(now);
   };
+  std::optional<ConcurrencyLimiter::Place> kept_place;
   if (const auto it = requests_.find(input.id); it != requests_.end()) {
     Request* const request = it->second.get();
-    if (request->fingerprint != fingerprint) return reject(RequestIdReused());
-    request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
-    return Join(request, caller);
+    if (request->phase != Request::Phase::kVacant) {
+      if (request->fingerprint != fingerprint) return reject(RequestIdReused());
+      request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
+      return Join(request, caller);
+    }
+    // A retry inherits only the place, so it sees the present function and the present record.
+    if (request->fingerprint == fingerprint) kept_place = request->place;
+    Erase(request);
   }
   if (absl::Status status = CheckAge(input, now); !status.ok()) return reject(status);
-  if (store_fails_) return reject(StoreUnavailable());
-  if (requests_.size() >= options_.requests_max ||
-      params_bytes_ + params.size() > options_.params_bytes_max) {
-    return reject(Overloaded("too many calls are in progress"));
-  }
+  if (absl::Status status = CheckCapacity(params.size()); !status.ok() && !kept_place) return reject(status);
   auto owned = std::make_unique<Request>();
   Request* const request = owned.get();
   request->function = registry_->Find(input.method);
@@ -71,6 +75,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   request->fingerprint = std::move(fingerprint);
   request->params_bytes = params.size();
   request->log_number = log_number;
+  request->place = kept_place ? *kept_place : limiter_.NewPlace();
   request->input = std::move(input);
   params_bytes_ += params.size();
   requests_.insert({request->id(), std::move(owned)});
@@ -78,6 +83,14 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   request->first_caller = caller;
   callers_.insert({caller, request->id()});
   Admit(request, now);
+}
+
+absl::Status Engine::CheckCapacity(size_t params_bytes) const {
+  if (store_fails_) return StoreUnavailable();
+  if (requests_.size() >= options_.requests_max || params_bytes_ + params_bytes > options_.params_bytes_max) {
+    return Overloaded("too many calls are in progress");
+  }
+  return absl::OkStatus();
 }
 
 // A call whose run is under way is never too old. Otherwise a rejected caller could see its function start
@@ -112,18 +125,6 @@ void Engine::Join(Request* request, CallerId caller) {
   SetRunTimer(request);
 }
 
-// Usually takes one operation: if a slot is free, creates the record at once, and an existing record is
-// returned as a conflict. Without a free slot, the store must be queried first, because a recorded call may
-// not be rejected.
-void Engine::Admit(Request* request, const Times& now) {
-  if (request->rejection.ok() &&
-      limiter_.Take(request->input.method, request->function->spec.concurrency_max)) {
-    return BeginRecording(request, now);
-  }
-  request->phase = Request::Phase::kLooking;
-  SubmitFor(request, GetRecord{request->id()});
-}
-
 void Engine::Leave(CallerId caller, const Times& now) {
   call_log_.SetTime(now.wall_ms);
   if (const auto it = lookups_.find(caller); it != lookups_.end()) {
@@ -142,13 +143,16 @@ void Engine::Leave(CallerId caller, const Times& now) {
     case Request::Phase::kLooking:
     case Request::Phase::kRunningElsewhere:
     case Request::Phase::kWaiting:
-      return Reject(request, AllCallersLeft());  // Nothing has been started for it.
+      RejectAndKeepPlace(request, AllCallersLeft(), now);  // Nothing has been started for it.
+      return GrantSlots(now);
     case Request::Phase::kRunning:
       if (request->function->spec.when_abandoned != WhenAbandoned::kKill) return;
       request->abandon_at_ms = now.steady_ms + request->function->spec.abandon_grace_ms;
       return SetRunTimer(request);
     case Request::Phase::kRecording:
     case Request::Phase::kStoring:
+    case Request::Phase::kReturning:
+    case Request::Phase::kVacant:
       return;
   }
 }
@@ -171,18 +175,22 @@ void Engine::ReplyWithOutcome(Request* request) {
 }
 
 void Engine::Reject(Request* request, const absl::Status& status) {
-  call_log_.Aborted(request->log_number, status);
-  for (const CallerId caller : request->callers) ReplyTo(caller, status);
+  RejectCallers(request, status);
   Erase(request);
+}
+
+void Engine::RejectCallers(Request* request, const absl::Status& status) {
+  call_log_.Aborted(request->log_number, status);
+  for (const CallerId caller : std::exchange(request->callers, {})) ReplyTo(caller, status);
 }
 
 // REQUIRES: the request has released its slot, if any, and its run has ended.
 void Engine::Erase(Request* request) {
   LAMPPOST_CHECK(!runs_.contains(request->run), "a request must outlive its run");
   LAMPPOST_CHECK(params_bytes_ >= request->params_bytes, "the params of a request are not counted");
-  if (request->phase == Request::Phase::kWaiting) limiter_.Withdraw(request->input.method, request->id());
-  if (request->operation != 0) pending_.erase(request->operation);
-  ClearTimer(request);
+  ReportRun(request);
+  Dequeue(request);
+  DropOperation(request);
   params_bytes_ -= request->params_bytes;
   requests_.erase(RequestId(request->id()));
 }
@@ -194,7 +202,7 @@ void Engine::Tick(const Times& now) {
     ClearTimer(request);
     HandleTimer(request, now);
   }
-  AdmitWaiting(now);
+  GrantSlots(now);
   Sweep(now);
   if (store_fails_ && now.steady_ms >= store_probe_at_ms_ && !reserving_ && !killing_) Reserve(0);
 }
@@ -217,6 +225,15 @@ void Engine::LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t
   call_log_.TurnedAway(caller, reason);
 }
 
+void Engine::Drain(const Times& now) {
+  draining_ = true;
+  for (auto it = requests_.begin(); it != requests_.end();) {
+    Request* const request = (it++)->second.get();
+    if (request->phase == Request::Phase::kVacant) Erase(request);
+  }
+  GrantSlots(now);
+}
+
 void Engine::KillAll(const Times& now) {
   call_log_.SetTime(now.wall_ms);
   draining_ = true;
@@ -231,6 +248,7 @@ void Engine::KillAll(const Times& now) {
       case Request::Phase::kLooking:
       case Request::Phase::kWaiting:
       case Request::Phase::kRunningElsewhere:
+      case Request::Phase::kVacant:
         Reject(request, ShuttingDown());
         break;
       case Request::Phase::kRunning:
@@ -238,6 +256,7 @@ void Engine::KillAll(const Times& now) {
         break;
       case Request::Phase::kRecording:  // See StartRun.
       case Request::Phase::kStoring:
+      case Request::Phase::kReturning:
         break;
     }
   }

@@ -15,6 +15,9 @@
 // records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP
 // 2015).
 //
+// Calls get their slots in the order of their first arrival (engine_queue.cc). If a run does not start, the
+// engine deletes the record that it has created, which returns the id to the caller (EndUnstartedRun).
+//
 // Not thread-safe. Every input may add to the output. Take it after one input or several.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_ENGINE_H_
 #define LAMPPOST_SERVICES_RPC_CORE_ENGINE_H_
@@ -55,6 +58,8 @@ struct EngineOptions {
   uint64_t owner_poll_max_ms = 500;                // and the longest interval.
   uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
   uint64_t store_retry_max_ms = 2000;
+  // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
+  uint64_t place_kept_ms = 3000;
   SweeperOptions sweeper;
 };
 
@@ -76,13 +81,15 @@ class Engine {
   //                        REQUEST_STORE_MISMATCH: the call has no effect
   //   RESOURCE_EXHAUSTED   FUNCTION_BUSY, OVERLOADED, REQUEST_STORE_FULL: nothing has run
   //   UNAVAILABLE          SHUTTING_DOWN, REQUEST_STORE_UNAVAILABLE: nothing has run;
+  //                        RUN_NOT_STARTED: nothing has run, and the record is durably deleted;
   //                        RUN_INTERRUPTED: by KillAll; the function is idempotent, a retry runs it again
   //   DATA_LOSS            DATA_CORRUPT: the record is unreadable
   void Call(CallerId caller, CallInput input, const Times& now);
   // Returns the state of a request id in one LookReply. Errors: NOT_FOUND (REQUEST_ID_UNKNOWN), and as above
   // REQUEST_ID_EXPIRED, REQUEST_STORE_UNAVAILABLE, DATA_CORRUPT.
   void Look(CallerId caller, const RequestId& id, const Times& now);
-  // The caller has disconnected and gets no reply.
+  // The caller has disconnected and gets no reply. A queued call without callers does not start. It keeps its
+  // place for place_kept_ms, and the calls behind it wait.
   void Leave(CallerId caller, const Times& now);
   // Report attempts that an injected fault delays or rejects before Call. Both change only the call log.
   void LogHeld(CallerId caller, const CallInput& input, uint64_t wall_ms);
@@ -104,16 +111,18 @@ class Engine {
   // Makes sure that the clock can soon observe this counter (LamportClock::Observe).
   void Reserve(uint64_t counter);
 
-  // Rejects new calls. Runs continue.
-  void Drain() { draining_ = true; }
+  // Rejects new calls and retries, and so keeps no places for them. Runs continue.
+  void Drain(const Times& now);
   // Kills all runs. Idempotent ones are left for a retry after the next start; the outcome of the others
   // becomes unknown (SHUT_DOWN). Call Drain first. The engine is idle once the resulting outputs have been
   // executed.
   void KillAll(const Times& now);
-  // True if there are no callers, no runs and no pending store operations.
+  // Adds the reports of all runs to the output that still lack one. Call it before the engine is given up.
+  void ReportRemainingRuns();
+  // True if there are no callers, no kept places, no runs and no pending store operations.
   bool IsIdle() const;
 
-  // The number of runs of the function, or of calls that wait for a slot.
+  // The number of runs of the function, or of calls that wait for a slot or keep their places.
   size_t Running(absl::string_view function) const;
   size_t Waiting(absl::string_view function) const;
 
@@ -141,18 +150,30 @@ class Engine {
 
   // Calls (engine.cc).
   absl::Status CheckAge(const CallInput& input, const Times& now) const;
+  absl::Status CheckCapacity(size_t params_bytes) const;
   absl::Status CheckNewCall(const CallInput& input, const Function* function) const;
   void Join(Request* request, CallerId caller);
-  void Admit(Request* request, const Times& now);
   void ReplyWithOutcome(Request* request);
   void Reject(Request* request, const absl::Status& status);
+  void RejectCallers(Request* request, const absl::Status& status);
   void Erase(Request* request);
   void ReplyTo(CallerId caller, absl::StatusOr<CallReply> reply);
+
+  // Queues (engine_queue.cc).
+  void Admit(Request* request, const Times& now);
+  void AwaitSlot(Request* request, const Times& now);
+  void RejectAndKeepPlace(Request* request, const absl::Status& status, const Times& now);
+  void CountAsWaiting(Request* request);
+  void Enqueue(Request* request);
+  void Dequeue(Request* request);
+  void ReleaseSlot(Request* request);
+  void GrantSlots(const Times& now);
 
   // Records (engine_store.cc).
   uint64_t Submit(StoreOperation operation, Pending pending);
   void SubmitUntracked(StoreOperation operation);
   void SubmitFor(Request* request, StoreOperation operation);
+  void DropOperation(Request* request);
   void AdmitUnrecorded(Request* request, const Times& now);
   void RetryLater(Request* request, StoreOperation operation, const Times& now);
   void RequestAnswered(Request* request, const StoreAnswer& answer, const Times& now);
@@ -160,6 +181,8 @@ class Engine {
   void OwnerChecked(Request* request, bool is_alive, const Times& now);
   void RecordingAnswered(Request* request, const StoreAnswer& answer, const Times& now);
   void StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now);
+  void ReturnId(Request* request, absl::Status reply);
+  void ReturningAnswered(Request* request, const StoreAnswer& answer, const Times& now);
   void ReplyStored(Request* request);
   void RejectDamaged(Request* request, const absl::Status& status, const Times& now);
   bool ObserveRecord(const StoreAnswer& answer);
@@ -174,14 +197,14 @@ class Engine {
   void ReplyToLook(CallerId caller, absl::StatusOr<CallInfo> reply);
   void Sweep(const Times& now);
   void PageAnswered(const StoreAnswer& answer, const Times& now);
+  void EndIfStray(const StoredRecord& stored);
   void ExpireIfOwnerIsDead(const Pending& pending, const StoreAnswer& answer);
 
   // Runs (engine_runs.cc).
-  void AwaitSlot(Request* request, const Times& now);
   void BeginRecording(Request* request, const Times& now);
   void StartRun(Request* request, uint64_t revision, const Times& now);
-  void ReleaseSlot(Request* request);
-  void AdmitWaiting(const Times& now);
+  void EndUnstartedRun(Request* request, Outcome outcome);
+  void ReportRun(Request* request);
   Outcome OutcomeOf(Request* request, RunResult result, const Times& now);
   void StoreOutcome(Request* request, Outcome outcome);
   void SetOutcome(Record* record, Outcome outcome);
@@ -205,7 +228,7 @@ class Engine {
   std::map<RunId, Request*> runs_;
   std::map<uint64_t, Pending> pending_;  // Operations in progress, by number.
   std::set<std::pair<uint64_t, RequestId>> timers_;
-  std::set<std::string> freed_functions_;  // Functions with a newly freed slot.
+  std::set<std::string> changed_queues_;  // The functions for GrantSlots.
   EngineCounts counts_;
   CallLog call_log_;
   uint64_t params_bytes_ = 0;

@@ -88,7 +88,8 @@ void Engine::LookAnswered(Pending pending, const StoreAnswer& answer, const Time
   }
   if (stored) return ReplyToLook(pending.caller, InfoOf(pending.record));
   if (answer.record) return LookAtRecord(std::move(pending), *answer.record);
-  if (const auto it = requests_.find(pending.id); it != requests_.end()) {
+  if (const auto it = requests_.find(pending.id);
+      it != requests_.end() && it->second->phase != Request::Phase::kVacant) {
     return ReplyToLook(pending.caller, QueuedInfo(it->second->input.method));
   }
   if (answer.verdict == StoreAnswer::Verdict::kExpired || sweeper_.IsTooOld(pending.id, now.wall_ms)) {
@@ -137,6 +138,7 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   Sweeper::Page page = sweeper_.TakePage(answer.records, now.steady_ms, now.wall_ms);
   // Operations that fail are repeated in the next round.
   for (StoreOperation& operation : page.operations) SubmitUntracked(std::move(operation));
+  for (const StoredRecord& stored : page.running) EndIfStray(stored);
   for (const StoredRecord& stored : page.unfinished) {
     const absl::StatusOr<Record> record = DecodeRecord(stored.value);
     if (!record.ok() || requests_.count(stored.id) > 0) continue;
@@ -147,6 +149,17 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
     pending.revision = stored.revision;
     Submit(FindOwner{record->owner}, std::move(pending));
   }
+}
+
+// Suppose that this server's CreateRecord times out, and reaches the store after the id has been returned.
+// The record then names a live owner that runs nothing, and other servers would wait for it for ever. So the
+// owner gives it an outcome. If the page is merely out of date, the compare-and-swap fails.
+void Engine::EndIfStray(const StoredRecord& stored) {
+  if (killing_ || requests_.contains(stored.id)) return;
+  absl::StatusOr<Record> record = DecodeRecord(stored.value);
+  if (!record.ok() || record->owner != owner_) return;
+  SetOutcome(&*record, StrayRecordOutcome());
+  SubmitUntracked(ReplaceRecord{stored.id, stored.revision, Encode(*record)});
 }
 
 void Engine::ExpireIfOwnerIsDead(const Pending& pending, const StoreAnswer& answer) {

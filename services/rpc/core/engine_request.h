@@ -10,6 +10,7 @@
 
 #include "absl/status/status.h"
 #include "services/rpc/core/call_log.h"
+#include "services/rpc/core/concurrency_limiter.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/messages.h"
@@ -28,6 +29,8 @@ struct Engine::Request {
     kRunning,           // Has a slot.
     kStoring,           // The outcome is being stored.
     kRunningElsewhere,  // Another server owns the run. The engine checks that server, or waits for a timer.
+    kReturning,         // The run has not started. The record is being deleted, and then read again.
+    kVacant,            // Has no callers. Only keeps its place in the queue, until its timer.
   };
 
   CallInput input;
@@ -38,6 +41,7 @@ struct Engine::Request {
   absl::Status rejection;          // kLooking: the reply if there is no record.
 
   Phase phase = Phase::kLooking;
+  ConcurrencyLimiter::Place place = 0;  // From its first arrival. Also valid outside of the queue.
   std::vector<CallerId> callers;
   CallerId first_caller = 0;  // The caller that caused the run; 0: none.
 
@@ -48,14 +52,18 @@ struct Engine::Request {
   uint64_t backoff_ms = 0;
   uint64_t timer_ms = 0;  // Its entry in timers_; 0: none.
 
-  Record record;          // As stored, or as being stored.
-  uint64_t revision = 0;  // Of the stored record; 0: there is none.
+  Record record;                      // As stored, or as being stored.
+  uint64_t revision = 0;              // Of the stored record; 0: there is none.
+  bool has_taken_over = false;        // The record comes from an interrupted run.
+  bool recording_has_failed = false;  // The failed operation may still reach the store.
+  absl::Status not_started;           // kReturning: the reply once the record is gone.
 
   RunId run = 0;
   uint64_t started_ms = 0;                // Of the run, on the steady clock.
   std::optional<uint64_t> abandon_at_ms;  // Without callers: when the run is killed.
   std::string kill_reason;                // Set once the run has been killed.
   std::optional<Progress> progress;
+  std::optional<RunReport> report;  // From the start of the run until it is in the output.
 
   const RequestId& id() const { return input.id; }
 };

@@ -1,6 +1,7 @@
 // The engine's runs, from the concurrency slot to the outcome.
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
@@ -10,7 +11,6 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
@@ -33,19 +33,6 @@ FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, Fun
 }
 
 }  // namespace
-
-void Engine::AwaitSlot(Request* request, const Times& now) {
-  const FunctionSpec& spec = request->function->spec;
-  if (limiter_.Take(request->input.method, spec.concurrency_max)) return BeginRecording(request, now);
-  if (!limiter_.Wait(request->input.method, spec.queue_max, request->id())) {
-    return Reject(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kFunctionBusy,
-                                              absl::StrCat(spec.name, " is busy: ", spec.concurrency_max,
-                                                           " runs are in progress and ", spec.queue_max,
-                                                           " calls are waiting"),
-                                              kRefusalRetryDelayMs));
-  }
-  request->phase = Request::Phase::kWaiting;
-}
 
 // Creates the request's record, or takes over the record of a dead owner. REQUIRES: the request has a slot.
 void Engine::BeginRecording(Request* request, const Times& now) {
@@ -74,17 +61,19 @@ void Engine::BeginRecording(Request* request, const Times& now) {
 // REQUIRES: the record of the run is durable at this revision.
 void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
   LAMPPOST_CHECK(request->phase == Request::Phase::kRecording, "a run must be recorded before it starts");
-  const bool created = request->revision == 0;
+  request->has_taken_over = request->revision != 0;
   request->revision = revision;
   if (killing_) {
     // The run has not started and never will. Deletes the record, so that another server can run it. A record
     // that was taken over stays, because its run had already started once.
-    if (created) SubmitUntracked(ExpireRecords{0, {{request->id(), revision}}});
     ReleaseSlot(request);
-    return Reject(request, ShuttingDown());
+    return request->has_taken_over ? Reject(request, ShuttingDown()) : ReturnId(request, ShuttingDown());
   }
   request->phase = Request::Phase::kRunning;
   request->started_ms = now.steady_ms;
+  request->report = RunReport();
+  request->report->method = request->input.method;
+  request->report->id_text = request->input.id_text;
   runs_.insert({request->run, request});
   counts_.Started(request->input.method);
   call_log_.Started(request->log_number);
@@ -120,20 +109,56 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
   LAMPPOST_CHECK(request->phase == Request::Phase::kRunning, "only a running request has a run");
   runs_.erase(it);
   ReleaseSlot(request);
-  const auto* const error = std::get_if<FunctionError>(&result);
-  const bool shut_down = error != nullptr && error->reason == kKilled && request->kill_reason == kShutDown;
-  if (shut_down && request->record.repeat == Repeat::kIdempotent) {
+  Outcome outcome = OutcomeOf(request, std::move(result), now);
+  const std::string& reason = outcome.error.reason;
+  const bool shut_down = reason == kKilled && request->kill_reason == kShutDown;
+  const bool is_unstarted = reason == kNotStarted;
+  request->report->elapsed_ms = outcome.elapsed_ms;
+  if (request->record.repeat == Repeat::kIdempotent &&
+      (shut_down || (is_unstarted && killing_ && request->has_taken_over))) {
     // Keeps the record, so that a retry after the next start takes it over.
     ++counts_.interrupted;
+    request->report->outcome = reasons::kRunInterrupted;
     Reject(request, RunInterrupted());
   } else if (shut_down) {
-    Outcome outcome = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
-    outcome.elapsed_ms = now.steady_ms - request->started_ms;
-    StoreOutcome(request, std::move(outcome));
+    Outcome unknown = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
+    unknown.elapsed_ms = outcome.elapsed_ms;
+    StoreOutcome(request, std::move(unknown));
+  } else if (is_unstarted) {
+    EndUnstartedRun(request, std::move(outcome));
   } else {
-    StoreOutcome(request, OutcomeOf(request, std::move(result), now));
+    StoreOutcome(request, std::move(outcome));
   }
-  AdmitWaiting(now);
+  GrantSlots(now);
+}
+
+// The program has certainly not started. The first matching row applies:
+//
+// | the record was                 | the id      | because                                               |
+// | taken over                     | stays spent | the interrupted run may have had an effect            |
+// | created after a failed attempt | stays spent | that attempt could create it again after the deletion |
+// | created at once                | is returned |                                                       |
+void Engine::EndUnstartedRun(Request* request, Outcome outcome) {
+  FunctionError& error = outcome.error;
+  request->report->cause = error.message;
+  if (!request->has_taken_over && !request->recording_has_failed) {
+    request->report->outcome = reasons::kRunNotStarted;
+    return ReturnId(request, RunNotStarted(error.message));
+  }
+  error.reason = reasons::kNotExecutable;
+  absl::StrAppend(&error.message,
+                  request->has_taken_over ? "; an earlier run was interrupted"
+                                          : "; nothing has run, but the request store has failed",
+                  ", so a retry needs a new request id");
+  StoreOutcome(request, std::move(outcome));
+}
+
+void Engine::ReportRun(Request* request) {
+  if (request->report) output_.run_reports.push_back(*std::exchange(request->report, std::nullopt));
+}
+
+void Engine::ReportRemainingRuns() {
+  for (const auto& [id, request] : requests_) ReportRun(request.get());
 }
 
 Outcome Engine::OutcomeOf(Request* request, RunResult result, const Times& now) {
@@ -146,13 +171,17 @@ Outcome Engine::OutcomeOf(Request* request, RunResult result, const Times& now) 
   }
   outcome.kind = Outcome::Kind::kError;
   outcome.error = std::get<FunctionError>(std::move(result));
-  if (outcome.error.reason == kKilled && !request->kill_reason.empty()) {
+  if (outcome.error.reason == kKilled && !request->kill_reason.empty() && request->kill_reason != kShutDown) {
     outcome.error = KilledFor(request->kill_reason, request->function->spec, std::move(outcome.error));
   }
   return outcome;
 }
 
 void Engine::StoreOutcome(Request* request, Outcome outcome) {
+  if (request->report) {
+    request->report->outcome = outcome.kind == Outcome::Kind::kResult ? "result" : outcome.error.reason;
+  }
+  Dequeue(request);
   SetOutcome(&request->record, std::move(outcome));
   request->phase = Request::Phase::kStoring;
   ClearTimer(request);
@@ -167,32 +196,16 @@ void Engine::SetOutcome(Record* record, Outcome outcome) {
   record->outcome = std::move(outcome);
 }
 
-// Frees the slot for the longest waiting call, which gets it after the present input.
-void Engine::ReleaseSlot(Request* request) {
-  limiter_.GiveBack(request->input.method);
-  freed_functions_.insert(request->input.method);
-}
-
-void Engine::AdmitWaiting(const Times& now) {
-  while (!freed_functions_.empty()) {
-    const std::string function = *freed_functions_.begin();
-    freed_functions_.erase(function);
-    while (const auto id = limiter_.First(function)) {
-      Request* const request = requests_.at(*id).get();
-      if (!limiter_.TakeFirst(function, request->function->spec.concurrency_max)) break;
-      BeginRecording(request, now);
-    }
-  }
-}
-
 void Engine::Kill(Request* request, absl::string_view reason) {
   if (!request->kill_reason.empty() && reason != kShutDown) return;
   request->kill_reason = std::string(reason);
   output_.kills.push_back({request->function, request->run});
 }
 
-// The timer of a running request enforces its limits. Any other timer delays a store operation.
+// The timer of a running request enforces its limits, and that of a vacant request ends it. Any other timer
+// delays a store operation.
 void Engine::HandleTimer(Request* request, const Times& now) {
+  if (request->phase == Request::Phase::kVacant) return Erase(request);
   if (request->phase != Request::Phase::kRunning) {
     LAMPPOST_CHECK(request->next_operation.has_value(), "a timer has nothing to do");
     StoreOperation operation = *std::move(request->next_operation);

@@ -40,6 +40,13 @@ void Engine::SubmitFor(Request* request, StoreOperation operation) {
   request->operation = Submit(std::move(operation), std::move(pending));
 }
 
+// Ignores the answer to the request's operation, and cancels its timer.
+void Engine::DropOperation(Request* request) {
+  pending_.erase(std::exchange(request->operation, 0));
+  request->next_operation.reset();
+  ClearTimer(request);
+}
+
 // It is unknown whether the operation has taken effect, so it is repeated until the store answers, however
 // long that takes.
 void Engine::RetryLater(Request* request, StoreOperation operation, const Times& now) {
@@ -61,10 +68,13 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
       Request* const request = requests_.at(pending.id).get();
       request->operation = 0;
       if (absl::IsDataLoss(answer.status)) return RejectDamaged(request, answer.status, now);
+      if (!answer.status.ok() && request->phase == Request::Phase::kRecording) {
+        request->recording_has_failed = true;
+      }
       if (!answer.status.ok()) return RetryLater(request, std::move(pending.operation), now);
       if (!ObserveRecord(answer)) return SubmitFor(request, std::move(pending.operation));
       RequestAnswered(request, answer, now);
-      return AdmitWaiting(now);
+      return GrantSlots(now);
     }
     case Pending::Purpose::kLook:
       if (pending.caller != 0 && !ObserveRecord(answer)) {
@@ -90,7 +100,7 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
 void Engine::RejectDamaged(Request* request, const absl::Status& status, const Times& now) {
   if (request->phase == Request::Phase::kRecording) ReleaseSlot(request);
   Reject(request, status);
-  AdmitWaiting(now);
+  GrantSlots(now);
 }
 
 // A record is a message from the server that wrote it, so replies about it need a greater counter. Returns
@@ -137,6 +147,7 @@ void Engine::RequestAnswered(Request* request, const StoreAnswer& answer, const 
   request->backoff_ms = 0;
   if (request->phase == Request::Phase::kRecording) return RecordingAnswered(request, answer, now);
   if (request->phase == Request::Phase::kStoring) return StoringAnswered(request, answer, now);
+  if (request->phase == Request::Phase::kReturning) return ReturningAnswered(request, answer, now);
   if (request->checking_owner) {
     request->checking_owner = false;
     return OwnerChecked(request, answer.owner_is_alive, now);
@@ -148,6 +159,7 @@ void Engine::RequestAnswered(Request* request, const StoreAnswer& answer, const 
 // There is no record, and no operation is in progress. The call is rejected, starts, or waits for a slot.
 void Engine::AdmitUnrecorded(Request* request, const Times& now) {
   request->revision = 0;
+  if (!request->callers.empty()) request->first_caller = request->callers.front();
   if (!request->rejection.ok()) return Reject(request, request->rejection);
   AwaitSlot(request, now);
 }
@@ -159,8 +171,10 @@ void Engine::AdmitUnrecorded(Request* request, const Times& now) {
 //   is the mark of an expired id   REQUEST_ID_EXPIRED
 //   has another method or params   REQUEST_ID_REUSED
 //   has an outcome                 that outcome, as a replay
+//   belongs to this server         "unknown", because no run belongs to it (see EndIfStray)
 //   has no outcome yet             what OwnerChecked decides; without callers, the request is dropped
 void Engine::RecordFound(Request* request, const StoredRecord& stored, const Times& now) {
+  ReportRun(request);
   absl::StatusOr<Record> record = DecodeRecord(stored.value);
   if (!record.ok()) return Reject(request, record.status());
   if (record->state == Record::State::kExpired) {
@@ -175,8 +189,9 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
   request->record = *std::move(record);
   request->revision = stored.revision;
   if (request->record.state == Record::State::kDone) return ReplyWithOutcome(request);
+  if (request->record.owner == owner_) return StoreOutcome(request, StrayRecordOutcome());
   request->phase = Request::Phase::kRunningElsewhere;
-  if (request->callers.empty()) return Reject(request, AllCallersLeft());
+  if (request->callers.empty()) return RejectAndKeepPlace(request, AllCallersLeft(), now);
   request->checking_owner = true;
   SubmitFor(request, FindOwner{request->record.owner});
 }
@@ -190,6 +205,7 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
 // | dead  | yes             | take the record over and run the function, if a new call could run |
 void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
   if (is_alive) {
+    Dequeue(request);
     call_log_.Started(request->log_number);
     request->poll_ms = std::clamp(request->poll_ms * 2, options_.owner_poll_ms, options_.owner_poll_max_ms);
     request->next_operation = GetRecord{request->id()};
@@ -223,6 +239,7 @@ void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, cons
     }
   }
   ReleaseSlot(request);
+  Enqueue(request);  // It may need the slot again, to take the record over.
   if (answer.record) {
     RecordFound(request, *answer.record, now);
   } else if (answer.verdict == StoreAnswer::Verdict::kExpired) {
@@ -237,7 +254,7 @@ void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, cons
 // | verdict  | record in the store | ran here | meaning                                                    |
 // | done     |                     | either   | the outcome is durable                                     |
 // | conflict | none                | yes      | the record has expired during the run: the outcome is lost |
-// | conflict | none                | no       | the owner deleted it before the run started (see StartRun) |
+// | conflict | none                | no       | the owner deleted it before the run started (see ReturnId) |
 // | conflict | with this outcome   | either   | it is durable, but an earlier answer was lost              |
 // | conflict | any other           | either   | another server has decided first: see RecordFound          |
 void Engine::StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
@@ -257,8 +274,32 @@ void Engine::StoringAnswered(Request* request, const StoreAnswer& answer, const 
   RecordFound(request, *answer.record, now);
 }
 
+// Deletes the record, without raising an expiry bound. The request returns to its place in the queue, so that
+// later calls do not overtake its retry.
+// REQUIRES: the request has created the record and released its slot, and its run has not started.
+void Engine::ReturnId(Request* request, absl::Status reply) {
+  request->phase = Request::Phase::kReturning;
+  request->not_started = std::move(reply);
+  Enqueue(request);
+  ClearTimer(request);
+  SubmitFor(request, ExpireRecords{0, {{request->id(), request->revision}}});
+}
+
+// The deletion has no effect if another server has considered this one dead, and has changed the record. So
+// the id counts as unused only if a read after the deletion finds no record.
+void Engine::ReturningAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
+  if (std::exchange(request->revision, 0) != 0) return SubmitFor(request, GetRecord{request->id()});
+  if (answer.record) return RecordFound(request, *answer.record, now);
+  if (answer.verdict == StoreAnswer::Verdict::kExpired) {
+    return Reject(request, RequestIdExpired("records of its age have been deleted"));
+  }
+  ReportRun(request);
+  RejectAndKeepPlace(request, request->not_started, now);
+}
+
 // The outcome in the store is this server's.
 void Engine::ReplyStored(Request* request) {
+  if (request->report) request->report->is_stored = true;
   counts_.Ended(request->record.method, request->record.outcome);
   ReplyWithOutcome(request);
 }

@@ -101,7 +101,7 @@ TEST(EngineFleetTest, RunsACallIfItsFormerOwnerNeverStartedIt) {
   EngineServer first(&table, "S");
   first.Call(kId, "once");
   first.Collect();
-  first.engine()->Drain();
+  first.engine()->Drain(*first.now());
   first.engine()->KillAll(*first.now());
   first.Step();            // Creates the record, which is now to be removed.
   table.RemoveOwner("S");  // The server's lease expires.
@@ -261,7 +261,7 @@ TEST_F(EngineRecoveryTest, ShutdownKillsRunsAndRecordsUnknownOutcomes) {
   const CallerId again = server_.Call(second, "again");
   server_.Settle();
   const CallerId unstarted = server_.Call(third, "once");
-  server_.engine()->Drain();
+  server_.engine()->Drain(*server_.now());
   EXPECT_EQ(ReasonOf(server_, server_.Call(IdAt(kWallMs, 4), "once")), "SHUTTING_DOWN");
   server_.engine()->KillAll(*server_.now());
   server_.Settle();
@@ -516,19 +516,6 @@ TEST(EngineLimitsTest, AFullStoreRejectsNewCallsButReplaysRecordedOutcomes) {
   server.Settle();
   EXPECT_TRUE(server.ReplyOf(replay).ok());
   EXPECT_EQ(ReasonOf(server, fresh), "REQUEST_STORE_FULL");
-}
-
-TEST_F(EngineTest, DropsAQueuedCallWhenItsCallerLeaves) {
-  for (uint8_t i = 1; i <= 2; ++i) server_.Call(IdAt(kWallMs, i), "once");
-  server_.Settle();
-  const CallerId waiting = server_.Call(IdAt(kWallMs, 3), "once");
-  server_.Settle();
-  server_.Leave(waiting);
-  EXPECT_EQ(server_.engine()->Waiting("once"), 0u);
-  server_.Finish(server_.starts()[0].request.run, "1");
-  server_.Settle();
-  EXPECT_EQ(server_.starts().size(), 2u);
-  EXPECT_FALSE(server_.HasReply(waiting));
 }
 
 TEST_F(EngineTest, ReplaysOutcomesOfARemovedFunctionButRejectsNewCalls) {

@@ -52,6 +52,16 @@ struct CallInfo {
   std::optional<Progress> progress;
 };
 
+// The end of a run, for the server's log. Contains nothing of the params, the result or the output.
+struct RunReport {
+  std::string method;
+  std::string id_text;
+  std::string outcome = "unknown";  // Or "result", or the reason of the failure.
+  std::string cause;                // Only if the program has not started: why not.
+  uint64_t elapsed_ms = 0;
+  bool is_stored = false;  // The store has confirmed this outcome.
+};
+
 struct EngineOutput {
   struct Start {
     Registry::FunctionPtr function;
@@ -80,6 +90,7 @@ struct EngineOutput {
   std::vector<Reply> replies;
   std::vector<LookReply> look_replies;
   std::vector<ProgressUpdate> progress_updates;
+  std::vector<RunReport> run_reports;  // One for each start.
 };
 
 }  // namespace lamppost::rpc

@@ -95,6 +95,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
       continue;
     }
     ++this_round_.records;
+    if (record.ok() && record->state == Record::State::kRunning) page.running.push_back(stored);
     if (!record.ok() || !IsOld(stored, *record, wall_ms)) continue;
     if (record->state == Record::State::kRunning) {
       page.unfinished.push_back(stored);

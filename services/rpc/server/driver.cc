@@ -45,6 +45,18 @@ absl::Status OutcomeUnknown(absl::string_view cause) {
                    absl::StrCat("the function may or may not have run: ", cause));
 }
 
+void LogRuns(const std::vector<RunReport>& reports) {
+  for (const RunReport& report : reports) {
+    std::vector<LogField> fields = {{"function", report.method},
+                                    {"request_id", report.id_text},
+                                    {"outcome", report.outcome},
+                                    {"elapsed_ms", report.elapsed_ms},
+                                    {"stored", report.is_stored}};
+    if (!report.cause.empty()) fields.push_back({"cause", report.cause});
+    Log(report.is_stored ? LogLevel::kInfo : LogLevel::kWarn, "run ended", fields);
+  }
+}
+
 }  // namespace
 
 Driver::Driver(DriverOptions options, RequestStore* store, std::shared_ptr<const Registry> registry)
@@ -188,7 +200,7 @@ void Driver::Drain(uint64_t run_ms) {
     if (engine == nullptr || draining_) return;
     draining_ = true;
     kill_at_ms_ = MonotonicMs() + run_ms;
-    engine->Drain();
+    engine->Drain(Now());
   });
 }
 
@@ -335,6 +347,7 @@ void Driver::Dispatch(EngineOutput output, const Times& now) {
     const auto it = waiters_.find(update.caller);
     if (it != waiters_.end()) it->second->Progressed(update.progress);
   }
+  LogRuns(output.run_reports);
   for (const EngineOutput::Reply& reply : output.replies) Reply(reply);
   for (const EngineOutput::LookReply& reply : output.look_replies) {
     const auto it = lookers_.find(reply.caller);
@@ -416,6 +429,8 @@ void Driver::Fail(const absl::Status& status) {
 }
 
 void Driver::FailAll(const absl::Status& status) {
+  engine_->ReportRemainingRuns();
+  LogRuns(engine_->TakeOutput().run_reports);
   for (const auto& [caller, waiter] : std::exchange(waiters_, {})) waiter->Done(status);
   for (const auto& [caller, done] : std::exchange(lookers_, {})) done(ShuttingDown());
   for (const Reservation& each : std::exchange(reservations_, {})) each.next(ShuttingDown());

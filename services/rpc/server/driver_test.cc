@@ -106,6 +106,19 @@ class DriverTest : public ::testing::Test {
   std::unique_ptr<Driver> driver_;
 };
 
+TEST_F(DriverTest, LogsOneLineForEachRunWithoutParamsOrResults) {
+  Start();
+  ::testing::internal::CaptureStderr();
+  Call(RandomId(1), "echo").waiter->Await().IgnoreError();
+  Call(RandomId(1), "echo").waiter->Await().IgnoreError();
+  driver_->Stop();
+  const std::string log = ::testing::internal::GetCapturedStderr();
+  EXPECT_NE(log.find(R"(message="run ended" function=echo)"), std::string::npos) << log;
+  EXPECT_NE(log.find("outcome=result"), std::string::npos) << log;
+  EXPECT_EQ(log.find("run ended"), log.rfind("run ended")) << log;
+  EXPECT_EQ(log.find("number"), std::string::npos) << log;
+}
+
 TEST_F(DriverTest, RunsACallAndReplaysItsOutcome) {
   Start();
   const Caller first = Call(RandomId(1), "echo");

@@ -38,7 +38,8 @@ inline Registry::FunctionPtr MakeFunction(FunctionSpec spec) {
   return function;
 }
 
-// Returns the functions once (two run at a time, one waits), again (idempotent) and killable.
+// Returns the functions once (two run at a time, one waits), again (idempotent), killable, and serial
+// (idempotent; one runs at a time, four wait).
 inline std::shared_ptr<const Registry> TestRegistry() {
   auto registry = std::make_shared<Registry>();
   FunctionSpec once;
@@ -53,7 +54,12 @@ inline std::shared_ptr<const Registry> TestRegistry() {
   killable.name = "killable";
   killable.when_abandoned = WhenAbandoned::kKill;
   killable.abandon_grace_ms = 200;
-  for (const FunctionSpec& spec : {once, again, killable}) registry->Add(MakeFunction(spec)).IgnoreError();
+  FunctionSpec serial = again;
+  serial.name = "serial";
+  serial.concurrency_max = 1;
+  serial.queue_max = 4;
+  for (const FunctionSpec& spec : {once, again, killable, serial})
+    registry->Add(MakeFunction(spec)).IgnoreError();
   return registry;
 }
 
@@ -113,6 +119,18 @@ class EngineServer {
     engine_->StoreAnswered(std::move(answer), now_);
     Collect();
   }
+  // Removes the oldest operation, and reports a timeout. The test may still apply it to the table.
+  NumberedOperation TimeOut() {
+    const NumberedOperation operation = operations_.front();
+    operations_.pop_front();
+    StoreAnswer answer;
+    answer.number = operation.number;
+    answer.status = absl::UnavailableError("timed out");
+    engine_->StoreAnswered(std::move(answer), now_);
+    Collect();
+    return operation;
+  }
+  void ReverseOperations() { std::reverse(operations_.begin(), operations_.end()); }
   // Continues until the store has answered everything.
   void Settle() {
     Collect();
@@ -138,6 +156,13 @@ class EngineServer {
     Finish(run, error);
   }
 
+  void FinishNotStarted(RunId run) {
+    FunctionError error;
+    error.reason = kNotStarted;
+    error.message = "too many open files";
+    Finish(run, error);
+  }
+
   Engine* engine() { return engine_.get(); }
   Times* now() { return &now_; }
   LamportClock* clock() { return &clock_; }
@@ -145,6 +170,8 @@ class EngineServer {
   const std::vector<EngineOutput::Start>& starts() const { return starts_; }
   RunId last_run() const { return starts_.back().request.run; }
   const std::vector<RunId>& kills() const { return kills_; }
+  const std::vector<RunReport>& reports() const { return reports_; }
+  const NumberedOperation& next_operation() const { return operations_.front(); }
   bool HasReply(CallerId caller) const { return replies_.count(caller) > 0; }
   const absl::StatusOr<CallReply>& ReplyOf(CallerId caller) const { return replies_.at(caller); }
   const absl::StatusOr<CallInfo>& LookReplyOf(CallerId caller) const { return look_replies_.at(caller); }
@@ -154,6 +181,7 @@ class EngineServer {
     for (NumberedOperation& operation : output.operations) operations_.push_back(std::move(operation));
     for (EngineOutput::Start& start : output.starts) starts_.push_back(std::move(start));
     for (const EngineOutput::Kill& kill : output.kills) kills_.push_back(kill.run);
+    for (RunReport& report : output.run_reports) reports_.push_back(std::move(report));
     for (EngineOutput::Reply& reply : output.replies) replies_.insert({reply.caller, std::move(reply.reply)});
     for (EngineOutput::LookReply& reply : output.look_replies) {
       look_replies_.insert({reply.caller, std::move(reply.reply)});
@@ -170,6 +198,7 @@ class EngineServer {
   std::deque<NumberedOperation> operations_;  // On their way to the table.
   std::vector<EngineOutput::Start> starts_;
   std::vector<RunId> kills_;
+  std::vector<RunReport> reports_;
   std::map<CallerId, absl::StatusOr<CallReply>> replies_;
   std::map<CallerId, absl::StatusOr<CallInfo>> look_replies_;
 };

@@ -1,0 +1,89 @@
+// The engine's queues: the calls of a function get their slots in the order of their first arrival.
+//
+// A call enters the queue before the store is asked about it, so the order of the store's answers does not
+// matter. A free slot goes to the first call of the queue, or to no call at all:
+//
+// | phase of the first call | gets the slot | because                                                 |
+// | kLooking                | yes           | the creation of its record replaces the lookup          |
+// | kWaiting                | yes           |                                                         |
+// | kRunningElsewhere       | not yet       | it takes the run over only if the owner is dead         |
+// | kReturning, kVacant     | not yet       | no caller waits for a run, but a retry may soon arrive  |
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "services/rpc/core/call_errors.h"
+#include "services/rpc/core/engine.h"
+#include "services/rpc/core/engine_request.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
+
+namespace lamppost::rpc {
+
+// Usually takes one operation: if a slot is free, creates the record at once, and an existing record is
+// returned as a conflict. Without a free slot, the store must be queried first, because a recorded call may
+// neither wait nor be rejected.
+void Engine::Admit(Request* request, const Times& now) {
+  if (request->rejection.ok()) Enqueue(request);
+  GrantSlots(now);
+  if (request->phase == Request::Phase::kLooking) SubmitFor(request, GetRecord{request->id()});
+}
+
+// The store has no record, or one to take over. May erase the request.
+void Engine::AwaitSlot(Request* request, const Times& now) {
+  Enqueue(request);
+  if (request->callers.empty()) return RejectAndKeepPlace(request, AllCallersLeft(), now);
+  request->phase = Request::Phase::kWaiting;
+  CountAsWaiting(request);
+}
+
+// As Reject, but a request in the queue keeps its place for a retry. May erase the request.
+void Engine::RejectAndKeepPlace(Request* request, const absl::Status& status, const Times& now) {
+  if (draining_ || !limiter_.IsQueued(request->input.method, request->place)) return Reject(request, status);
+  RejectCallers(request, status);
+  DropOperation(request);
+  request->phase = Request::Phase::kVacant;
+  SetTimer(request, now.steady_ms + options_.place_kept_ms);
+  CountAsWaiting(request);
+}
+
+// If the queue overflows, rejects its last call, which need not be this one.
+void Engine::CountAsWaiting(Request* request) {
+  const FunctionSpec& spec = request->function->spec;
+  const std::optional<RequestId> last =
+      limiter_.Wait(request->input.method, request->place, spec.concurrency_max, spec.queue_max);
+  if (last) Reject(requests_.at(*last).get(), FunctionBusy(spec));
+}
+
+void Engine::Enqueue(Request* request) {
+  limiter_.Enter(request->input.method, request->place, request->id());
+  changed_queues_.insert(request->input.method);
+}
+
+void Engine::Dequeue(Request* request) {
+  if (limiter_.Withdraw(request->input.method, request->place)) changed_queues_.insert(request->input.method);
+}
+
+void Engine::ReleaseSlot(Request* request) {
+  limiter_.GiveBack(request->input.method);
+  changed_queues_.insert(request->input.method);
+}
+
+// Ends every input that may have changed a queue or freed a slot. Erases no request.
+void Engine::GrantSlots(const Times& now) {
+  while (!changed_queues_.empty()) {
+    const std::string function = *changed_queues_.begin();
+    changed_queues_.erase(function);
+    while (const std::optional<RequestId> id = limiter_.First(function)) {
+      Request* const request = requests_.at(*id).get();
+      if (request->phase != Request::Phase::kLooking && request->phase != Request::Phase::kWaiting) break;
+      if (!limiter_.TakeFirst(function, request->function->spec.concurrency_max)) break;
+      DropOperation(request);
+      BeginRecording(request, now);
+    }
+  }
+}
+
+}  // namespace lamppost::rpc
