@@ -46,6 +46,7 @@ Json ToJson(const Outcome& outcome) {
   if (outcome.error.exit_code) error["exit_code"] = *outcome.error.exit_code;
   if (outcome.error.signal) error["signal"] = *outcome.error.signal;
   if (!outcome.error.error_output.empty()) error["error_output"] = outcome.error.error_output;
+  if (!outcome.error.output.empty()) error["output"] = outcome.error.output;
   json[outcome.kind == Outcome::Kind::kError ? "error" : "unknown"] = std::move(error);
   return json;
 }
@@ -105,6 +106,7 @@ FunctionError ReadError(const Json& json, Reader* reader) {
   error.exit_code = reader->MaybeInt(json, "exit_code");
   error.signal = reader->MaybeInt(json, "signal");
   if (json.contains("error_output")) error.error_output = reader->Text(json, "error_output");
+  if (json.contains("output")) error.output = reader->Text(json, "output");
   return error;
 }
 
@@ -155,7 +157,7 @@ Record ReadRecord(const Json& json, Reader* reader) {
 
 auto Members(const Outcome& o) {
   return std::tie(o.kind, o.result, o.error.reason, o.error.message, o.error.exit_code, o.error.signal,
-                  o.error.error_output, o.started, o.finished, o.elapsed_ms);
+                  o.error.error_output, o.error.output, o.started, o.finished, o.elapsed_ms);
 }
 
 }  // namespace

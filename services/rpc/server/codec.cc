@@ -120,6 +120,7 @@ void WriteError(const FunctionError& error, v1::FunctionError* message) {
   if (error.exit_code) message->set_exit_code(*error.exit_code);
   if (error.signal) message->set_signal(*error.signal);
   message->set_error_output(AsStored(error.error_output));
+  message->set_output(AsStored(error.output));
 }
 
 absl::Status WriteResult(const std::string& text, v1::Outcome* message) {

@@ -125,13 +125,14 @@ TEST(CodecTest, EncodesAnOutcomeDeterministically) {
 TEST(CodecTest, KeepsAllFieldsOfAFunctionError) {
   Outcome outcome;
   outcome.kind = Outcome::Kind::kError;
-  outcome.error = {"EXIT_CODE", "it said \xff", 3, std::nullopt, "last words"};
+  outcome.error = {"EXIT_CODE", "it said \xff", 3, std::nullopt, "last words", "first words"};
   v1::Outcome message;
   ASSERT_TRUE(ToProto(outcome, &message).ok());
   EXPECT_EQ(message.error().reason(), "EXIT_CODE");
   EXPECT_EQ(message.error().exit_code(), 3);
   EXPECT_FALSE(message.error().has_signal());
   EXPECT_EQ(message.error().error_output(), "last words");
+  EXPECT_EQ(message.error().output(), "first words");
   EXPECT_EQ(message.error().message(), "it said \xef\xbf\xbd");  // As the store would return it.
 }
 
