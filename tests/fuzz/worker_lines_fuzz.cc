@@ -162,6 +162,9 @@ void CheckRun(Kind kind, const ProgramPlay& play) {
   launcher->Play(play);
   const rpc::RunResult result = sink.Wait();
   CheckResult(result);
+  // A worker may also end before the host writes to it.
+  if (const auto* error = std::get_if<rpc::FunctionError>(&result); error && kind == Kind::kProcess)
+    FUZZ_CHECK((error->reason == rpc::kNotStarted) == (play.error != 0), "the start of a run is misreported");
   if (kind == Kind::kProcess) {
     CheckProcess(play, result);
   } else {

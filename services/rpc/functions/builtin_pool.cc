@@ -15,7 +15,6 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
-#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/functions/program_output.h"
@@ -23,9 +22,9 @@
 namespace lamppost::rpc {
 namespace {
 
-FunctionError Failed(std::string reason, absl::string_view message) {
+FunctionError Failed(absl::string_view reason, absl::string_view message) {
   FunctionError error;
-  error.reason = reason.empty() ? reasons::kFunctionFailed : std::move(reason);
+  error.reason = OwnReason(reason);
   error.message = Utf8Prefix(message, kErrorOutputBytesMax);
   return error;
 }
@@ -72,7 +71,7 @@ void BuiltInPool::Start(std::shared_ptr<const BuiltInHandler> handler, RunReques
       return;
     }
   }
-  sink->Finished(id, KilledFailure());
+  sink->Finished(id, KilledBeforeStartFailure());
 }
 
 void BuiltInPool::Kill(RunId run) {
@@ -119,7 +118,7 @@ void BuiltInPool::Work() {
 
 RunResult BuiltInPool::RunOne(Run& run) {
   FunctionContext& context = run.context;
-  if (context.Cancelled()) return KilledFailure();
+  if (context.Cancelled()) return KilledBeforeStartFailure();
   // Handlers may throw, because libraries that they use may.
   try {
     const absl::StatusOr<Json> result = (*run.handler)(context);

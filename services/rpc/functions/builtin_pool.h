@@ -47,7 +47,7 @@ class FunctionContext {
   absl::Notification cancelled_;
 };
 
-// An error status becomes a FunctionError with its ErrorReason, or with FUNCTION_FAILED if it has none.
+// An error status becomes a FunctionError with its ErrorReason, or with FUNCTION_FAILED (see OwnReason).
 using BuiltInHandler = std::function<absl::StatusOr<Json>(FunctionContext&)>;
 
 // Thread-safe. Only Stop waits for runs.
@@ -63,7 +63,7 @@ class BuiltInPool {
   void Start(std::shared_ptr<const BuiltInHandler> handler, RunRequest request, RunSink* sink);
   void Kill(RunId run);
 
-  // Cancels all runs and waits for their end. Later runs finish at once, as killed.
+  // Cancels all runs and waits for their end. Later runs finish at once, with kNotStarted.
   void Stop();
 
  private:

@@ -87,6 +87,10 @@ TEST_F(BuiltInTest, ReportsErrorsAndExceptionsAsFunctionErrors) {
     return MakeError(absl::StatusCode::kInternal, "OUT_OF_MILK", "none left");
   }));
   EXPECT_EQ(TextOf(runs_.Call(*with_reason, {})), "OUT_OF_MILK: none left");
+  const auto reserved = Make(Define("f", "").Runs([](FunctionContext&) -> Result {
+    return MakeError(absl::StatusCode::kInternal, kNotStarted, "it has");
+  }));
+  EXPECT_EQ(TextOf(runs_.Call(*reserved, {})), "FUNCTION_FAILED: it has");
   const auto plain =
       Make(Define("f", "").Runs([](FunctionContext&) -> Result { return absl::InternalError("oh"); }));
   EXPECT_EQ(TextOf(runs_.Call(*plain, {})), "FUNCTION_FAILED: oh");
@@ -165,17 +169,18 @@ TEST_F(BuiltInTest, QueuesRunsWhenAllThreadsAreBusy) {
   quick->runnable->Kill(killed_in_the_queue);
   waits->runnable->Kill(busy[0]);
   EXPECT_EQ(TextOf(runs_.Wait(waiting)), "1");
-  EXPECT_EQ(ReasonOf(runs_.Wait(killed_in_the_queue)), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Wait(killed_in_the_queue)), kNotStarted);
 }
 
 TEST_F(BuiltInTest, StopKillsRunningAndQueuedRuns) {
   const auto function = Make(WaitingBuiltIn());
   std::vector<RunId> started;
   for (int i = 0; i < 10; ++i) started.push_back(runs_.Start(*function, {{"then", "fail"}}));
-  runs_.WaitForProgress(started[0]);
+  for (int i = 0; i < 4; ++i) runs_.WaitForProgress(started[i]);
   pool_->Stop();
   started.push_back(runs_.Start(*function, {{"then", "fail"}}));
-  for (const RunId run : started) EXPECT_EQ(ReasonOf(runs_.Wait(run)), kKilled);
+  for (size_t i = 0; i < started.size(); ++i)
+    EXPECT_STREQ(ReasonOf(runs_.Wait(started[i])).c_str(), i < 4 ? kKilled : kNotStarted) << i;
 }
 
 class BuiltInFunctionsTest : public ::testing::Test {
@@ -251,7 +256,7 @@ TEST_F(BuiltInFunctionsTest, SleepReportsProgressAndCanFail) {
 TEST_F(BuiltInFunctionsTest, KillInterruptsSleep) {
   const RunId run = runs_.Start(*functions_["sleep"], {{"ms", 3'600'000}});
   functions_["sleep"]->runnable->Kill(run);
-  EXPECT_EQ(ReasonOf(runs_.Wait(run)), kKilled);
+  EXPECT_THAT(ReasonOf(runs_.Wait(run)), ::testing::AnyOf(kKilled, kNotStarted));
 }
 
 TEST_F(BuiltInFunctionsTest, HostAndUptimeReturnSystemInformation) {

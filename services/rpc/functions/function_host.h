@@ -19,7 +19,7 @@ struct FunctionHostOptions {
   std::string functions_directory;  // Empty: built-in functions only.
   std::string counter_directory;    // For the function "counter"; created on demand.
   // Called if the launcher was killed: INTERNAL (LAUNCHER_GONE). All programs are dead, their outcomes are
-  // unknown, and no run of a program will finish, so the process should end. Called at most once, on a thread
+  // unknown, and no program can start, so the process should end. Called at most once, on a thread
   // of the host, possibly before Start returns, and not after Stop.
   std::function<void(const absl::Status&)> on_fatal_error;
 };
@@ -43,7 +43,7 @@ class FunctionHost {
   std::shared_ptr<const Registry> registry() const;
 
   // Kills all runs, including every process of the programs, and waits until their sinks have been notified,
-  // except for programs that were lost with the launcher. Later runs finish at once, as killed.
+  // except for programs that were lost with the launcher. Later runs finish at once, with kNotStarted.
   void Stop();
 
  private:

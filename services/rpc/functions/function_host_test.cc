@@ -308,11 +308,11 @@ TEST_F(FunctionHostTest, StopKillsCurrentAndLaterRuns) {
   EXPECT_EQ(Call("w"), "1");
   const RunId asleep = runs_.Start(*Find("sleep"), {{"ms", 1'000'000}});
   host_->Stop();
-  EXPECT_EQ(ReasonOf(runs_.Wait(asleep)), kKilled);
-  for (const char* name : {"f", "w", "echo"}) EXPECT_THAT(Call(name), HasSubstr(kKilled)) << name;
+  EXPECT_THAT(ReasonOf(runs_.Wait(asleep)), ::testing::AnyOf(kKilled, kNotStarted));
+  for (const char* name : {"f", "w", "echo"}) EXPECT_THAT(Call(name), HasSubstr(kNotStarted)) << name;
   const std::shared_ptr<const Registry> registry = host_->registry();
   host_.reset();
-  EXPECT_EQ(ReasonOf(runs_.Call(*registry->Find("f"), {})), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Call(*registry->Find("f"), {})), kNotStarted);
 }
 
 }  // namespace

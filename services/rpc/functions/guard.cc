@@ -1,9 +1,9 @@
 #include "services/rpc/functions/guard.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/types.h>
 #include <sys/wait.h>
@@ -113,6 +113,10 @@ bool Reap(pid_t program, GuardReport* report) {
 
 }  // namespace
 
+bool OpenPrivateChannel(int (&ends)[2]) {
+  return socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) == 0;
+}
+
 void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int report_fd, pid_t launcher) {
   setsid();  // Signals to the launcher's group do not reach the guard.
   prctl(PR_SET_NAME, kGuardName);
@@ -126,17 +130,15 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   prctl(PR_SET_PDEATHSIG, SIGTERM);
   if (getppid() != launcher) _exit(0);
 
-  int failure_pipe[2];
-  if (pipe2(failure_pipe, O_CLOEXEC | O_NONBLOCK) != 0) FailFork(report_fd, errno);
+  int failure_ends[2];
+  if (!OpenPrivateChannel(failure_ends)) FailFork(report_fd, errno);
   const pid_t self = getpid();
   const pid_t program = fork();
   if (program < 0) FailFork(report_fd, errno);
-  if (program == 0) BecomeProgram(spec, fds, failure_pipe[1], self);
-  // Copies both first, so that neither dup2 closes the other descriptor.
-  const int report_copy = fcntl(report_fd, F_DUPFD, kFailureFd + 1);
-  const int failure_copy = fcntl(failure_pipe[0], F_DUPFD, kFailureFd + 1);
-  dup2(report_copy, kReportFd);
-  dup2(failure_copy, kFailureFd);
+  if (program == 0) BecomeProgram(spec, fds, failure_ends[1], self);
+  // Needs no free descriptor, so it cannot fail.
+  dup2(report_fd, kReportFd);
+  dup2(failure_ends[0], kFailureFd);
   syscall(SYS_close_range, kFailureFd + 1, ~0U, 0);
 
   GuardReport report;

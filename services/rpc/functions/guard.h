@@ -22,12 +22,16 @@
 
 namespace lamppost::rpc {
 
-// The end of the program, written to the guard's pipe before the guard exits. A killed guard writes nothing.
+// The end of the program, which the guard sends before it exits. A killed guard sends nothing.
 struct GuardReport {
   ExecFailure failure;  // error is 0 if the program has run.
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
 };
+
+// Opens a non-blocking channel for one report, or sets errno. It is a pair of sockets, because a program
+// could open a pipe of its guard through /proc, and report that it has never started.
+bool OpenPrivateChannel(int (&ends)[2]);
 
 // Turns the process into the guard of the program, which gets the four descriptors. Call it in a fork of the
 // launcher. SIGTERM ends the program with all its descendants.

@@ -137,21 +137,20 @@ class LauncherProcess {
   }
 
   void Start(const LaunchRequest& request, const int (&fds)[kProgramFds]) {
-    int report_pipe[2];
+    int report_ends[2];
     if (programs_.size() >= kProgramsMax) return ReportFailure(request.program, LaunchStep::kFork, EAGAIN);
-    if (pipe2(report_pipe, O_CLOEXEC | O_NONBLOCK) != 0)
-      return ReportFailure(request.program, LaunchStep::kFork, errno);
+    if (!OpenPrivateChannel(report_ends)) return ReportFailure(request.program, LaunchStep::kFork, errno);
     ProgramSpec spec = request.spec;
     spec.environment.push_back(absl::StrCat(kMarkName, "=", MarkOf(request.program)));
     const pid_t pid = fork();
-    if (pid == 0) GuardProgram(spec, fds, report_pipe[1], self_);
+    if (pid == 0) GuardProgram(spec, fds, report_ends[1], self_);
     const int error = errno;
-    close(report_pipe[1]);
+    close(report_ends[1]);
     if (pid < 0) {
-      close(report_pipe[0]);
+      close(report_ends[0]);
       return ReportFailure(request.program, LaunchStep::kFork, error);
     }
-    programs_[pid] = {request.program, report_pipe[0]};
+    programs_[pid] = {request.program, report_ends[0]};
     pids_[request.program] = pid;
   }
 

@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <signal.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -124,7 +125,22 @@ TEST_F(LauncherTest, LeavesNoProcessesAndReportsNoResultsWhenKilled) {
   function->runnable->Kill(running);
   host_->Stop();
   EXPECT_FALSE(runs_.HasEnded(running));
-  EXPECT_FALSE(runs_.HasEnded(later));
+  EXPECT_EQ(ReasonOf(runs_.Wait(later)), kNotStarted);
+}
+
+// Each limit lets the start fail at another step: in the launcher, in the guard, or just before exec.
+TEST_F(LauncherTest, RunHasNotStartedExactlyIfItLackedDescriptors) {
+  const auto function = MakeFunction("#!/bin/sh\necho 1\n");
+  ASSERT_EQ(TextOf(runs_.Call(*function, {})), "1");
+  rlimit limit = {};
+  ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &limit), 0);
+  std::string outcome;
+  for (limit.rlim_cur = 5; outcome != "1" && limit.rlim_cur < 64; ++limit.rlim_cur) {
+    ASSERT_EQ(prlimit(launcher_.pid(), RLIMIT_NOFILE, &limit, nullptr), 0);
+    outcome = TextOf(runs_.Call(*function, {}));
+    EXPECT_THAT(outcome, ::testing::AnyOf("1", ::testing::StartsWith(kNotStarted))) << limit.rlim_cur;
+  }
+  EXPECT_EQ(outcome, "1");
 }
 
 TEST_F(LauncherTest, ProgramThatKillsItsGuardEndsOnlyItsOwnRun) {

@@ -129,7 +129,8 @@ class ProcessRunnable::Run final : public ProgramListener {
   }
 
   RunResult ResultOf(const ProgramEnd& end) const {
-    const bool exited = end.not_started.empty() && WIFEXITED(end.wait_status);
+    if (!end.not_started.empty()) return FailureOf(end);
+    const bool exited = WIFEXITED(end.wait_status);
     if ((killed_ || host_->stopping()) && !exited) return KilledFailure();
     if (too_large_) {
       return MakeFailure(reasons::kResultTooLarge,
@@ -175,11 +176,8 @@ void ProcessRunnable::Start(RunRequest request, RunSink* sink) {
   const RunId id = request.run;
   // Moved into the task, so that the run is destroyed on the host's thread.
   auto run = std::make_shared<Run>(host_.get(), runs_, std::move(request), sink, format_);
-  const bool posted = host_->Post([host = host_.get(), program = program_, run = std::move(run), id, sink] {
-    if (host->stopping()) return sink->Finished(id, KilledFailure());
-    Run::Launch(run, *program);
-  });
-  if (!posted) sink->Finished(id, KilledFailure());
+  const bool posted = host_->Post([program = program_, run = std::move(run)] { Run::Launch(run, *program); });
+  if (!posted) sink->Finished(id, KilledBeforeStartFailure());
 }
 
 void ProcessRunnable::Kill(RunId run) {

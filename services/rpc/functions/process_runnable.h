@@ -20,7 +20,7 @@ namespace lamppost::rpc {
 //   another exit code      {"error": {"reason": …, "message": …}} on standard output; otherwise EXIT_CODE
 //   a signal               SIGNAL
 //   a limit is exceeded    the program is killed: MEMORY_LIMIT, CPU_LIMIT
-//   failure to start       NOT_EXECUTABLE
+//   failure to start       kNotStarted
 //   too much output        the program is killed: RESULT_TOO_LARGE
 //
 // Lines "progress PERCENT [MESSAGE]" on its error output, and "PERCENT [MESSAGE]" on descriptor 3, report

@@ -158,7 +158,7 @@ TEST_F(ProcessRunnableTest, LimitsTheNumberOfPrograms) {
     for (size_t i = 0; i <= ProgramHost::kProgramsMax; ++i) runs_.Start(*function, {});
   });
   EXPECT_THAT(TextOf(runs_.Wait(ProgramHost::kProgramsMax + 1)),
-              StartsWith("NOT_EXECUTABLE: the server already runs its limit of "));
+              StartsWith("not started: the server already runs its limit of "));
 }
 
 TEST_F(ProcessRunnableTest, KeepsTheEndOfTheErrorOutputAsValidUtf8) {
@@ -203,7 +203,7 @@ TEST_F(ProcessRunnableTest, ExplainsWhyAProgramCannotStart) {
   ProgramSpec program = Program("#!/bin/sh\n");
   program.command = {directory_ + "/nothing"};
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})),
-              AllOf(StartsWith("NOT_EXECUTABLE: cannot run "), HasSubstr("No such file or directory")));
+              AllOf(StartsWith("not started: cannot run "), HasSubstr("No such file or directory")));
   program = Program("#!/no/such/interpreter\n");
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})), HasSubstr("the interpreter in its #! line"));
   program = Program("echo 1\n");
@@ -216,6 +216,15 @@ TEST_F(ProcessRunnableTest, ExplainsWhyAProgramCannotStart) {
   program = Program("#!/bin/sh\n");
   program.environment.push_back("LONG=" + std::string(100'000, 'x'));
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})), HasSubstr("too long"));
+}
+
+TEST_F(ProcessRunnableTest, ProgramCannotClaimThatItHasNotStarted) {
+  EXPECT_EQ(ReasonOf(Call("#!/bin/sh\necho '{\"error\":{\"reason\":\"not started\"}}'\nexit 1\n")),
+            "FUNCTION_FAILED");
+  // Writes a failure of exec to each descriptor of the guard.
+  EXPECT_EQ(ReasonOf(Call("#!/bin/sh\nfor fd in /proc/$PPID/fd/*; do\n"
+                          "  [ -p $fd ] && printf '\\4\\0\\0\\0\\2\\0\\0\\0' >$fd\ndone\nexit 127\n")),
+            "EXIT_CODE");
 }
 
 TEST_F(ProcessRunnableTest, LimitsTheProcessorTimeOfAllProcessesTogether) {
@@ -299,8 +308,8 @@ TEST_F(ProcessRunnableTest, StopKillsCurrentAndLaterRuns) {
   for (int i = 0; i < 5; ++i) started.push_back(runs_.Start(*function, {}));
   runs_.WaitForProgress(started.back());
   host_->Stop();
-  started.push_back(runs_.Start(*function, {}));
   for (const RunId run : started) EXPECT_EQ(ReasonOf(runs_.Wait(run)), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Call(*function, {})), kNotStarted);
 }
 
 }  // namespace

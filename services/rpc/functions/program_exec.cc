@@ -19,7 +19,7 @@
 namespace lamppost::rpc {
 namespace {
 
-constexpr int kErrorFd = kProgramFds;       // The error pipe, which exec closes.
+constexpr int kErrorFd = kProgramFds;       // For an ExecFailure; exec closes it.
 constexpr int kOutOfTheWay = kErrorFd + 1;  // Descriptors from here on do not collide with the final ones.
 
 [[noreturn]] void Fail(int error_fd, LaunchStep step, int error) {

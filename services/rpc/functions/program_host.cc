@@ -44,6 +44,7 @@ using Descriptor = asio::posix::stream_descriptor;
 constexpr std::chrono::seconds kStopTimeout{10};  // Then Stop abandons the programs that still run.
 constexpr uint64_t kGuardsTimeoutMs = 2000;
 constexpr uint64_t kOrphansTimeoutMs = 5000;
+constexpr char kLauncherIsGone[] = "the process that starts programs has stopped";
 constexpr size_t kReadBytesMax = 64 * 1024;
 // Several times the capacity of a pipe. Limits reading after a program's end, because another process may
 // continue to write.
@@ -131,6 +132,7 @@ struct HostedProgram {
   std::vector<Descriptor> pipes;  // By Stream.
   std::string input;        // Not written yet. While there is some, the host waits for room in the pipe.
   bool input_ends = false;  // Close the pipe once the input is written.
+  bool requested = false;   // The request to start the program has entered the launcher's socket.
 };
 
 // Handlers find their program or timer by its id, because it may be gone when they run.
@@ -156,10 +158,6 @@ class AsioProgramHost final : public ProgramHost {
 
   ProgramId Launch(ProgramSpec spec, std::shared_ptr<ProgramListener> listener) override {
     const ProgramId id = ++last_program_;
-    if (launcher_gone_) {
-      asio::post(io_, [listener = std::move(listener)] { listener->Lost(); });
-      return id;
-    }
     HostedProgram& program = programs_[id];
     program.spec = std::move(spec);
     program.listener = std::move(listener);
@@ -199,7 +197,6 @@ class AsioProgramHost final : public ProgramHost {
 
   void Cancel(TimerId id) override { timers_.erase(id); }
   bool stopping() const override { return stopping_; }
-  bool launcher_gone() const override { return launcher_gone_; }
 
  private:
   void Run() {
@@ -242,6 +239,7 @@ class AsioProgramHost final : public ProgramHost {
   // Asks the launcher to start the program, or returns why the program cannot start.
   std::optional<std::string> RequestStart(ProgramId id, HostedProgram* program) {
     if (stopping_) return "the server is shutting down";
+    if (launcher_gone_) return kLauncherIsGone;
     const size_t programs_max = std::min(kProgramsMax, DescriptorsMax() / 4 / kProgramFds);
     if (programs_.size() > programs_max) {
       return absl::StrCat(
@@ -283,6 +281,7 @@ class AsioProgramHost final : public ProgramHost {
     while (!program->input.empty() && !error) {
       const size_t written = pipe.write_some(asio::buffer(program->input), error);
       program->input.erase(0, written);
+      if (written > 0) program->listener->InputWritten();
     }
     if (error == asio::error::would_block) {
       pipe.async_wait(Descriptor::wait_write, [this, id](error_code) { WriteInput(id); });
@@ -290,6 +289,7 @@ class AsioProgramHost final : public ProgramHost {
     }
     program->input.clear();
     program->input.shrink_to_fit();
+    if (error) program->listener->InputClosed();
     if (error || program->input_ends) pipe.close(error);
   }
 
@@ -306,10 +306,10 @@ class AsioProgramHost final : public ProgramHost {
         launcher_.async_wait(Descriptor::wait_write, [this](error_code) { SendPackets(); });
         return;
       }
-      // If the launcher is gone, the program's end is unknown. TakeReports handles that.
-      const bool failed = error != 0 && error != EPIPE && error != ECONNRESET;
-      if (failed && !packet.fds.empty()) {
-        FailLater(packet.program, absl::StrCat("cannot start a process: ", std::strerror(error)));
+      if (HostedProgram* const program = Find(packet.program); program != nullptr && !packet.fds.empty()) {
+        program->requested = error == 0;
+        if (error != 0)
+          FailLater(packet.program, absl::StrCat("cannot start a process: ", std::strerror(error)));
       }
       for (const int fd : packet.fds) close(fd);
     }
@@ -342,10 +342,20 @@ class AsioProgramHost final : public ProgramHost {
   // them time for that. If it killed a guard and then died itself, the program's other processes would
   // survive.
   void LoseLauncher() {
-    Log(LogLevel::kError,
-        "the process that starts programs has stopped; the outcomes of current runs are unknown");
+    Log(LogLevel::kError, absl::StrCat(kLauncherIsGone, "; the outcomes of current runs are unknown"));
     launcher_gone_ = true;
-    for (const auto& [id, program] : std::exchange(programs_, {})) program.listener->Lost();
+    for (const Packet& unsent : std::exchange(packets_, {})) {
+      for (const int fd : unsent.fds) close(fd);
+    }
+    ProgramEnd not_requested;
+    not_requested.not_started = kLauncherIsGone;
+    for (const auto& [id, program] : std::exchange(programs_, {})) {
+      if (program.requested) {
+        program.listener->Lost();
+      } else {
+        program.listener->Ended(not_requested);
+      }
+    }
     KillAllChildren(ChildrenExceptGuards, kGuardsTimeoutMs);
     const uint64_t left = KillAllChildren(ChildrenOf, kOrphansTimeoutMs);
     if (left > 0) Log(LogLevel::kError, "cannot kill all processes of the programs", {{"count", left}});

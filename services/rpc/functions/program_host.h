@@ -18,7 +18,7 @@ namespace lamppost::rpc {
 
 // The end of a program.
 struct ProgramEnd {
-  std::string not_started;  // Why it did not start, or empty.
+  std::string not_started;  // Why it did not start. Empty unless it is certain that exec has not succeeded.
   int wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
   ProgramLimits limits;
@@ -31,13 +31,17 @@ class ProgramListener {
   virtual void TakeOutput(absl::string_view bytes) = 0;
   virtual void TakeErrorOutput(absl::string_view bytes) = 0;
   virtual void TakeProgress(absl::string_view bytes) = 0;
+  // Some bytes from Write have entered the program's pipe. May be called within Write.
+  virtual void InputWritten() {}
+  // The pipe takes no more input. May be called within Write.
+  virtual void InputClosed() {}
   // The program has closed its output. As far as the host knows, it has not ended yet.
   virtual void OutputClosed() {}
   // The program is gone. Its remaining output may still arrive.
   virtual void Ending() {}
   // The last call, exactly once and never within Launch. The whole process group is dead by then.
   virtual void Ended(const ProgramEnd& end) = 0;
-  // Called instead of Ended if the launcher is gone and the program's end will never be known.
+  // Called instead of Ended if the launcher is gone and may have started the program.
   virtual void Lost() {}
 };
 
@@ -68,7 +72,7 @@ class ProgramHost {
 
   // The functions below are for the host's thread.
 
-  // Starts a program. Its input stays open until CloseInput. Without a launcher, the program is lost at once.
+  // Starts a program. Its input stays open until CloseInput.
   virtual ProgramId Launch(ProgramSpec spec, std::shared_ptr<ProgramListener> listener) = 0;
   // Input that the program does not read is dropped. No effect if the program has ended or closed its input.
   virtual void Write(ProgramId program, absl::string_view input) = 0;
@@ -80,8 +84,6 @@ class ProgramHost {
   virtual void Cancel(TimerId timer) = 0;
   // True while Stop ends the programs. Do not start new ones.
   virtual bool stopping() const = 0;
-  // True from the loss of the launcher on. Runs must not be reported as finished then.
-  virtual bool launcher_gone() const = 0;
 };
 
 }  // namespace lamppost::rpc

@@ -108,16 +108,22 @@ FunctionError KilledFailure() {
   return MakeFailure(kKilled, "the run was cancelled");
 }
 
+FunctionError KilledBeforeStartFailure() {
+  return MakeFailure(kNotStarted, "the run was cancelled before it started");
+}
+
+std::string OwnReason(absl::string_view reason) {
+  const bool is_reserved = reason == kKilled || reason == kNotStarted;
+  return std::string(IsReason(reason) && !is_reserved ? reason : reasons::kFunctionFailed);
+}
+
 std::optional<FunctionError> ParseOwnFailure(const Json& error) {
   if (!error.is_object()) return std::nullopt;
-  const std::string reason = StringOr(error, "reason", "");
-  // Only the server can report that a run was killed.
-  const bool good = IsReason(reason) && reason != kKilled;
-  return MakeFailure(good ? reason : reasons::kFunctionFailed, StringOr(error, "message", ""));
+  return MakeFailure(OwnReason(StringOr(error, "reason", "")), StringOr(error, "message", ""));
 }
 
 FunctionError FailureOf(const ProgramEnd& end) {
-  if (!end.not_started.empty()) return MakeFailure(reasons::kNotExecutable, end.not_started);
+  if (!end.not_started.empty()) return MakeFailure(kNotStarted, end.not_started);
   if (end.exceeded == ExceededLimit::kMemory) {
     return MakeFailure(reasons::kMemoryLimit,
                        absl::StrCat("the program exceeded its memory limit of ", end.limits.memory_bytes,

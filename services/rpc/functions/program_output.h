@@ -66,8 +66,12 @@ std::optional<FunctionError> ParseOwnFailure(const Json& error);
 FunctionError MakeFailure(absl::string_view reason, absl::string_view message);
 // The failure of a run that Runnable::Kill or a shutdown has ended.
 FunctionError KilledFailure();
+// The same for a run that has not started by then: kNotStarted.
+FunctionError KilledBeforeStartFailure();
+// Returns a function's own reason, or FUNCTION_FAILED if it is invalid or reserved for the server.
+std::string OwnReason(absl::string_view reason);
 
-// The failure of a program that did not exit with code 0: NOT_EXECUTABLE, MEMORY_LIMIT, CPU_LIMIT,
+// The failure of a program that did not exit with code 0: kNotStarted, MEMORY_LIMIT, CPU_LIMIT,
 // EXIT_CODE or SIGNAL.
 FunctionError FailureOf(const ProgramEnd& end);
 

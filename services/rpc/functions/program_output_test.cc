@@ -55,7 +55,7 @@ TEST(TextTailTest, KeepsOnlyTheEndOfALongText) {
 TEST(FailureOfTest, ExplainsWhyTheProgramEnded) {
   ProgramEnd end;
   end.not_started = "why";
-  EXPECT_EQ(FailureOf(end).reason, "NOT_EXECUTABLE");
+  EXPECT_EQ(FailureOf(end).reason, kNotStarted);
   end.not_started = "";
   end.wait_status = 3 << 8;
   EXPECT_EQ(FailureOf(end).exit_code, 3);

@@ -25,6 +25,7 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr size_t kAroundResultBytesMax = 1024;
+constexpr char kNotWritten[] = "the worker ended before it got the call";
 
 FunctionError WorkerFailed(absl::string_view message) {
   return MakeFailure(reasons::kWorkerFailed, message);
@@ -39,6 +40,7 @@ void Worker::Launch(const std::shared_ptr<Worker>& worker, const ProgramSpec& pr
 void Worker::Take(WorkerCall call) {
   call_ = std::move(call);
   progress_.emplace(host_, call_->request.run, call_->sink);
+  call_written_ = false;
   error_output_ = TextTail();
   const Json line = {{"request_id", call_->request.id_text}, {"params", call_->request.params}};
   host_->Write(program_, absl::StrCat(CanonicalText(line), "\n"));
@@ -149,24 +151,34 @@ void Worker::OutputClosed() {
   host_->Kill(program_);
 }
 
+// The worker cannot get its call any more.
+void Worker::InputClosed() {
+  if (call_written_ || ending_) return;
+  ending_ = true;
+  host_->Kill(program_);
+}
+
 void Worker::Ended(const ProgramEnd& end) {
-  if (call_) Finish(ResultOf(end));
+  if (call_) Finish(FailureAt(end));
   hooks_.ended(this);
 }
 
-// It is unknown whether the call was completed, so no end is reported.
+// If the worker may have got its call, the outcome is unknown, so no end is reported.
 void Worker::Lost() {
   ending_ = true;
+  if (call_ && !call_written_) Finish(MakeFailure(kNotStarted, kNotWritten));
   progress_.reset();
   call_.reset();
   hooks_.ended(this);
 }
 
-RunResult Worker::ResultOf(const ProgramEnd& end) const {
+FunctionError Worker::FailureAt(const ProgramEnd& end) const {
+  if (!end.not_started.empty()) return FailureOf(end);
+  if (!call_written_) return MakeFailure(kNotStarted, kNotWritten);
   if (killed_ || host_->stopping()) return KilledFailure();
   if (failure_) return *failure_;
   FunctionError error = FailureOf(end);
-  if (!end.not_started.empty() || end.exceeded != ExceededLimit::kNone) return error;
+  if (end.exceeded != ExceededLimit::kNone) return error;
   if (output_closed_ && error.signal == SIGKILL)
     return WorkerFailed("the worker closed its standard output during the call");
   error.reason = reasons::kWorkerFailed;

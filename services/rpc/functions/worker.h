@@ -55,6 +55,8 @@ class Worker final : public ProgramListener {
   void TakeOutput(absl::string_view bytes) override;
   void TakeErrorOutput(absl::string_view bytes) override { error_output_.Add(bytes); }
   void TakeProgress(absl::string_view bytes) override {}
+  void InputWritten() override { call_written_ = true; }
+  void InputClosed() override;
   void OutputClosed() override;
   void Ending() override { ending_ = true; }
   void Ended(const ProgramEnd& end) override;
@@ -69,7 +71,7 @@ class Worker final : public ProgramListener {
   void Answer(RunResult result);
   void Finish(RunResult result);
   void FailAndKill(FunctionError error);
-  RunResult ResultOf(const ProgramEnd& end) const;
+  FunctionError FailureAt(const ProgramEnd& end) const;
 
   ProgramHost* const host_;
   const Hooks hooks_;
@@ -77,6 +79,7 @@ class Worker final : public ProgramListener {
   std::optional<WorkerCall> call_;
   std::optional<ProgressRelay> progress_;
   std::optional<FunctionError> failure_;  // Once set, further output is ignored.
+  bool call_written_ = false;             // At least one byte of the present call.
   bool output_closed_ = false;
   bool killed_ = false;
   bool ending_ = false;

@@ -33,7 +33,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     if (waiting != waiting_.end()) {
       RunSink* const sink = waiting->sink;
       waiting_.erase(waiting);
-      sink->Finished(run, KilledFailure());
+      sink->Finished(run, KilledBeforeStartFailure());
       return;
     }
     for (const auto& [raw, worker] : workers_) {
@@ -55,10 +55,9 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
   // Assigns waiting calls to idle and new workers.
   void Serve() {
     while (!waiting_.empty()) {
-      if (host_->launcher_gone()) return waiting_.clear();  // Lost, like the calls of the workers.
       if (host_->stopping()) {
         const WorkerCall call = TakeFirst();
-        call.sink->Finished(call.request.run, KilledFailure());
+        call.sink->Finished(call.request.run, KilledBeforeStartFailure());
         continue;
       }
       Worker* const worker = IdleWorker();
@@ -121,8 +120,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
   void HasEnded(Worker* worker) {
     const auto self = shared_from_this();
     CancelIdleTimer(worker);
-    const bool has_failed =
-        !worker->has_answered() && !worker->was_killed() && !host_->stopping() && !host_->launcher_gone();
+    const bool has_failed = !worker->has_answered() && !worker->was_killed() && !host_->stopping();
     workers_.erase(worker);
     if (has_failed) BackOff();
     Serve();
@@ -165,7 +163,7 @@ void WorkerRunnable::Start(RunRequest request, RunSink* sink) {
   const RunId run = request.run;
   const bool posted =
       host_->Post([pool = pool_, call = WorkerCall{std::move(request), sink}] { pool->Start(call); });
-  if (!posted) sink->Finished(run, KilledFailure());
+  if (!posted) sink->Finished(run, KilledBeforeStartFailure());
 }
 
 void WorkerRunnable::Kill(RunId run) {

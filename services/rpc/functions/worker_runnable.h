@@ -35,7 +35,8 @@ struct WorkerOptions {
 };
 
 // A call fails with WORKER_FAILED if its worker ends or writes invalid output, with MEMORY_LIMIT if the
-// worker exceeds that limit, and with NOT_EXECUTABLE if no worker starts. Killing a run kills its worker.
+// worker exceeds that limit, and with kNotStarted if no worker starts or no byte of the call reaches one.
+// Killing a run kills its worker.
 class WorkerRunnable final : public Runnable {
  public:
   WorkerRunnable(std::shared_ptr<ProgramHost> host, ProgramSpec program, WorkerOptions options);

@@ -59,6 +59,7 @@ for line in sys.stdin:
     elif do == 'deep': print('{"request_id": "%s", "result": ' % call['request_id'] + '[' * 35 + ']' * 35 + '}', flush=True)
     elif do == 'close': os.close(1); time.sleep(1000)
     elif do == 'answer and close': say(result=os.getpid()); os.close(1); time.sleep(1000)
+    elif do == 'deaf': os.close(0); say(result=1); time.sleep(1000)
     elif do == 'env': say(result=sorted(os.environ))
 )";
 
@@ -179,7 +180,7 @@ TEST_F(WorkerRunnableTest, KillsTheWorkerOfAKilledRun) {
   const RunId waiting = runs_.Start(*function, Do("served"));
   const RunId killed_waiting = runs_.Start(*function, Do("served"));
   function->runnable->Kill(killed_waiting);
-  EXPECT_EQ(ReasonOf(runs_.Wait(killed_waiting)), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Wait(killed_waiting)), kNotStarted);
   function->runnable->Kill(running);
   EXPECT_EQ(ReasonOf(runs_.Wait(running)), kKilled);
   EXPECT_EQ(TextOf(runs_.Wait(waiting)), "1");
@@ -188,7 +189,7 @@ TEST_F(WorkerRunnableTest, KillsTheWorkerOfAKilledRun) {
 TEST_F(WorkerRunnableTest, BacksOffBetweenRestartsOfAFailingWorker) {
   WorkerOptions options;
   options.back_off_ms = 50;
-  const auto function = MakeWorker(options, "#!/bin/sh\necho x >> starts\nexit 1\n");
+  const auto function = MakeWorker(options, "#!/bin/sh\necho x >> starts\nread line\nexit 1\n");
   const auto start = std::chrono::steady_clock::now();
   for (int i = 0; i < 5; ++i) EXPECT_EQ(ReasonOf(runs_.Call(*function, {})), "WORKER_FAILED");
   // Between them are back-offs of 50, 100, 200 and 400 ms.
@@ -203,7 +204,14 @@ TEST_F(WorkerRunnableTest, BacksOffBetweenRestartsOfAFailingWorker) {
 TEST_F(WorkerRunnableTest, ExplainsWhyAWorkerCannotStart) {
   const auto function = MakeWorker();
   unlink((directory_ + "/program").c_str());
-  EXPECT_THAT(TextOf(runs_.Call(*function, Do("pid"))), StartsWith("NOT_EXECUTABLE: cannot run "));
+  EXPECT_THAT(TextOf(runs_.Call(*function, Do("pid"))), StartsWith("not started: cannot run "));
+}
+
+TEST_F(WorkerRunnableTest, CallHasNotStartedIfNoByteReachedTheWorker) {
+  const auto function = MakeWorker();
+  EXPECT_EQ(TextOf(runs_.Call(*function, Do("deaf"))), "1");
+  EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("served"))), kNotStarted);
+  EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
 }
 
 TEST_F(WorkerRunnableTest, StopsIdleWorkersAndRestartsThemOnDemand) {
@@ -247,11 +255,11 @@ TEST_F(WorkerRunnableTest, StopKillsRunningAndWaitingCalls) {
   runs_.WaitForProgress(running);
   host_->Stop();
   EXPECT_EQ(ReasonOf(runs_.Wait(running)), kKilled);
-  EXPECT_EQ(ReasonOf(runs_.Wait(waiting)), kKilled);
-  EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("served"))), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Wait(waiting)), kNotStarted);
+  EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("served"))), kNotStarted);
 }
 
-TEST_F(WorkerRunnableTest, ReportsNoResultsAfterTheLauncherDies) {
+TEST_F(WorkerRunnableTest, ReportsOnlyUnstartedCallsAfterTheLauncherDies) {
   WorkerOptions options;
   options.workers_max = 1;
   auto function = MakeWorker(options);
@@ -264,18 +272,19 @@ TEST_F(WorkerRunnableTest, ReportsNoResultsAfterTheLauncherDies) {
   const RunId later = runs_.Start(*function, Do("served"));
   function.reset();
   host_->Stop();
-  for (const RunId run : {running, waiting, later}) EXPECT_FALSE(runs_.HasEnded(run)) << run;
+  EXPECT_FALSE(runs_.HasEnded(running));
+  for (const RunId run : {waiting, later}) EXPECT_EQ(ReasonOf(runs_.Wait(run)), kNotStarted) << run;
 }
 
 TEST_F(WorkerRunnableTest, StopDoesNotWaitForTheBackOff) {
   WorkerOptions options;
   options.back_off_ms = 3'600'000;
   options.back_off_max_ms = 3'600'000;
-  const auto function = MakeWorker(options, "#!/bin/sh\nexit 1\n");
+  const auto function = MakeWorker(options, "#!/bin/sh\nread line\nexit 1\n");
   EXPECT_EQ(ReasonOf(runs_.Call(*function, {})), "WORKER_FAILED");
   const RunId waiting = runs_.Start(*function, {});
   host_->Stop();
-  EXPECT_EQ(ReasonOf(runs_.Wait(waiting)), kKilled);
+  EXPECT_EQ(ReasonOf(runs_.Wait(waiting)), kNotStarted);
 }
 
 }  // namespace

@@ -150,11 +150,8 @@ TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   std::filesystem::remove(functions_.path() + "/vanishes.sh");
   // Before the server notices the removal, the program fails to start. Afterwards the function is unknown.
   const absl::StatusOr<rpc::v1::CallResponse> gone = server_.client()->Call(NewRequestId(), "vanishes", "{}");
-  if (gone.ok()) {
-    EXPECT_EQ(TextOf(gone->outcome()), "error NOT_EXECUTABLE");
-  } else {
-    EXPECT_EQ(ErrorReason(gone.status()), "FUNCTION_UNKNOWN");
-  }
+  EXPECT_THAT(ErrorReason(gone.status()),
+              ::testing::AnyOf("RUN_NOT_STARTED", "FUNCTION_UNUSABLE", "FUNCTION_UNKNOWN"));
 }
 
 TEST_F(FunctionFailureTest, InvalidManifestDisablesOnlyItsFunctionUntilFixed) {
