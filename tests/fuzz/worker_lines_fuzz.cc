@@ -82,6 +82,8 @@ void CheckResult(const rpc::RunResult& result) {
              "an error message is too long or not valid UTF-8");
   FUZZ_CHECK(error.error_output.size() <= rpc::kErrorOutputBytesMax && IsUtf8(error.error_output),
              "an error output is too long or not valid UTF-8");
+  FUZZ_CHECK(error.output.size() <= rpc::kErrorOutputBytesMax && IsUtf8(error.output),
+             "an output is too long or not valid UTF-8");
 }
 
 // A successful program returns its output if that is JSON, can be stored exactly, and is not too large.
@@ -93,14 +95,15 @@ void CheckProcess(const ProgramPlay& play, const rpc::RunResult& result) {
   }
   const std::string output = absl::StrJoin(play.output, "");
   const absl::StatusOr<rpc::Json> value = rpc::ParseJson(output, kResultBytesMax);
-  const bool good =
-      value.ok() && rpc::IsExact(*value) && rpc::CanonicalText(*value).size() <= kResultBytesMax;
+  const bool exact = !rpc::FindInexactInteger(output);
+  if (value.ok() && exact) FUZZ_CHECK(rpc::IsExact(*value), "an inexact integer was not found");
+  const bool good = value.ok() && exact && rpc::CanonicalText(*value).size() <= kResultBytesMax;
   if (good)
     FUZZ_CHECK(text != nullptr && *text == rpc::CanonicalText(*value),
                "a result differs from the output of the program");
   if (!value.ok() && output.size() <= kResultBytesMax)
     FUZZ_CHECK(text == nullptr, "accepted a result that is not JSON");
-  if (value.ok() && !rpc::IsExact(*value)) FUZZ_CHECK(text == nullptr, "accepted a result that was rounded");
+  if (!exact) FUZZ_CHECK(text == nullptr, "accepted a result that was rounded");
 }
 
 // A worker's result must come from a line with the id of the request.

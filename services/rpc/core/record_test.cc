@@ -51,7 +51,7 @@ TEST(RecordTest, RoundTripsErrorsAndUnknownOutcomes) {
   record.repeat = Repeat::kOnce;
   record.outcome = Outcome();
   record.outcome.kind = Outcome::Kind::kError;
-  record.outcome.error = {"SIGNAL", "it was ended", 3, 9, "last words\n"};
+  record.outcome.error = {"SIGNAL", "it was ended", 3, 9, "last words\n", "first words\n"};
   EXPECT_TRUE(DecodeRecord(Encode(record))->outcome == record.outcome);
   EXPECT_EQ(DecodeRecord(Encode(record))->repeat, Repeat::kOnce);
   record.outcome.kind = Outcome::Kind::kUnknown;

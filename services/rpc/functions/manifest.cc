@@ -204,6 +204,10 @@ absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string
   const absl::StatusOr<Json> json = ParseJson(text, kManifestBytesMax);
   if (!json.ok()) return Invalid(json.status().message());
   if (!json->is_object()) return Invalid("a manifest must be a JSON object");
+  if (const std::optional<std::string> number = FindInexactInteger(text)) {
+    return Invalid(absl::StrCat("the whole number ", *number,
+                                " is beyond 2^53, and would be rounded; write it with an exponent"));
+  }
   Manifest manifest;
   manifest.spec.source = file;
   manifest.spec.name = std::string(absl::StripSuffix(file, ".json"));

@@ -82,6 +82,7 @@ TEST(ManifestTest, ReportsInvalidFields) {
   EXPECT_EQ(with(R"("time_limit_ms": "1s")"), "time_limit_ms: must be a whole number, 0 or more");
   EXPECT_EQ(with(R"("time_limit_ms": 1.5)"), "time_limit_ms: must be a whole number, 0 or more");
   EXPECT_EQ(with(R"("queue_max": -1)"), "queue_max: must be a whole number, 0 or more");
+  EXPECT_THAT(with(R"("params": {"const": 9007199254740993})"), HasSubstr("9007199254740993 is beyond"));
   EXPECT_EQ(with(R"("idempotent": 1)"), "idempotent: must be true or false");
   EXPECT_EQ(with(R"("mode": "daemon")"), "mode: must be \"process\" or \"worker\"");
   EXPECT_EQ(with(R"("result": "xml")"), "result: must be \"json\" or \"text\"");

@@ -45,6 +45,7 @@ RunResult TextResultOf(const std::string& output, size_t result_bytes_max) {
 }
 
 RunResult JsonResultOf(const std::string& output, size_t result_bytes_max) {
+  if (std::optional<FunctionError> inexact = InexactFailure(output)) return *std::move(inexact);
   const absl::StatusOr<Json> result = ParseJson(output, output.size());
   if (result.ok()) return MakeResult(*result, result_bytes_max);
   if (ErrorReason(result.status()) == reasons::kJsonTooDeep)
@@ -87,6 +88,7 @@ class ProcessRunnable::Run final : public ProgramListener {
   }
 
   void TakeOutput(absl::string_view bytes) override {
+    output_end_.Add(bytes);
     if (too_large_) return;
     too_large_ = output_.size() + bytes.size() > request_.result_bytes_max + kSpaceBytesMax;
     if (too_large_) {
@@ -113,7 +115,10 @@ class ProcessRunnable::Run final : public ProgramListener {
     error_lines_.Finish([this](absl::string_view line) { TakeErrorLine(line); });
     progress_.Flush();
     RunResult result = ResultOf(end);
-    if (auto* error = std::get_if<FunctionError>(&result)) error->error_output = error_output_.Text();
+    if (auto* error = std::get_if<FunctionError>(&result)) {
+      error->output = output_end_.Text();
+      error->error_output = error_output_.Text();
+    }
     runs_->erase(request_.run);
     sink_->Finished(request_.run, std::move(result));
   }
@@ -163,6 +168,7 @@ class ProcessRunnable::Run final : public ProgramListener {
   std::string output_;
   LineSplitter error_lines_{kLineBytesMax};
   LineSplitter progress_lines_{kLineBytesMax};
+  TextTail output_end_;
   TextTail error_output_;
 };
 

@@ -16,7 +16,7 @@ namespace lamppost::rpc {
 // The end of a run:
 //
 //   exit code 0            the JSON or text on standard output; or RESULT_NOT_JSON, RESULT_NOT_TEXT,
-//                          RESULT_TOO_LARGE, RESULT_TOO_DEEP
+//                          RESULT_TOO_LARGE, RESULT_TOO_DEEP, RESULT_NOT_EXACT
 //   another exit code      {"error": {"reason": …, "message": …}} on standard output; otherwise EXIT_CODE
 //   a signal               SIGNAL
 //   a limit is exceeded    the program is killed: MEMORY_LIMIT, CPU_LIMIT
@@ -24,7 +24,8 @@ namespace lamppost::rpc {
 //   too much output        the program is killed: RESULT_TOO_LARGE
 //
 // Lines "progress PERCENT [MESSAGE]" on its error output, and "PERCENT [MESSAGE]" on descriptor 3, report
-// progress. The run ends with the program; its remaining descendants are killed.
+// progress. The run ends with the program; its remaining descendants are killed. A failure has the end of
+// both output streams.
 class ProcessRunnable final : public Runnable {
  public:
   // `program` lacks the environment variables that differ for each run.

@@ -125,6 +125,24 @@ TEST_F(ProcessRunnableTest, RejectsMissingOrInvalidJsonResults) {
               StartsWith("RESULT_TOO_DEEP"));
 }
 
+TEST_F(ProcessRunnableTest, RejectsIntegersThatWouldBeRounded) {
+  for (const std::string& number :
+       {std::string("9007199254740993"), std::string("-15511210043330985984000000"), std::string(400, '9')}) {
+    EXPECT_EQ(ReasonOf(Call("#!/bin/sh\necho '[" + number + "]'\n")), "RESULT_NOT_EXACT") << number;
+  }
+  EXPECT_EQ(TextOf(Call("#!/bin/sh\necho 1e25\n")), "1e+25");
+}
+
+TEST_F(ProcessRunnableTest, EveryFailureHasTheEndOfBothStreams) {
+  for (const std::string end : {"exit 3", "kill -SEGV $$", "exit 0"}) {
+    const FunctionError error = ErrorOf(Call("#!/bin/sh\nseq 9999; echo why >&2\n" + end + "\n"));
+    EXPECT_THAT(error.output, ::testing::EndsWith("9998\n9999\n")) << end;
+    EXPECT_EQ(error.output.size(), kErrorOutputBytesMax) << end;
+    EXPECT_EQ(error.error_output, "why\n") << end;
+  }
+  EXPECT_THAT(ErrorOf(Call("#!/bin/sh\nyes again\n")).output, HasSubstr("again\n"));
+}
+
 TEST_F(ProcessRunnableTest, SupportsPlainTextResults) {
   const auto call = [this](const std::string& script) {
     Function function;

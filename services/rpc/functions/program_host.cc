@@ -121,7 +121,10 @@ struct HostedProgram {
     error_code error;
     const absl::string_view bytes(buffer, pipes[stream].read_some(asio::buffer(buffer), error));
     if (error) return error;
-    if (stream == kOutput) listener->TakeOutput(bytes);
+    if (stream == kOutput) {
+      Read(kErrorOutput);  // A worker's answer ends its call, so earlier error output must arrive first.
+      listener->TakeOutput(bytes);
+    }
     if (stream == kErrorOutput) listener->TakeErrorOutput(bytes);
     if (stream == kProgress) listener->TakeProgress(bytes);
     return error;

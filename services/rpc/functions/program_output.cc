@@ -112,6 +112,14 @@ FunctionError KilledBeforeStartFailure() {
   return MakeFailure(kNotStarted, "the run was cancelled before it started");
 }
 
+std::optional<FunctionError> InexactFailure(absl::string_view text) {
+  const std::optional<std::string> number = FindInexactInteger(text);
+  if (!number) return std::nullopt;
+  return MakeFailure(
+      reasons::kResultNotExact,
+      absl::StrCat("the whole number ", *number, " is beyond 2^53, and would be rounded; return it as text"));
+}
+
 std::string OwnReason(absl::string_view reason) {
   const bool is_reserved = reason == kKilled || reason == kNotStarted;
   return std::string(IsReason(reason) && !is_reserved ? reason : reasons::kFunctionFailed);

@@ -1,4 +1,4 @@
-// Parses the output of programs: lines, progress, the end of the error output, and failures.
+// Parses the output of programs: lines, progress, the end of a stream, and failures.
 //
 // Not thread-safe, except for the free functions.
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_PROGRAM_OUTPUT_H_
@@ -68,6 +68,8 @@ FunctionError MakeFailure(absl::string_view reason, absl::string_view message);
 FunctionError KilledFailure();
 // The same for a run that has not started by then: kNotStarted.
 FunctionError KilledBeforeStartFailure();
+// Returns RESULT_NOT_EXACT if the JSON text has an integer beyond 2^53.
+std::optional<FunctionError> InexactFailure(absl::string_view text);
 // Returns a function's own reason, or FUNCTION_FAILED if it is invalid or reserved for the server.
 std::string OwnReason(absl::string_view reason);
 

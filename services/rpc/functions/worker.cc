@@ -41,6 +41,7 @@ void Worker::Take(WorkerCall call) {
   call_ = std::move(call);
   progress_.emplace(host_, call_->request.run, call_->sink);
   call_written_ = false;
+  output_ = TextTail();
   error_output_ = TextTail();
   const Json line = {{"request_id", call_->request.id_text}, {"params", call_->request.params}};
   host_->Write(program_, absl::StrCat(CanonicalText(line), "\n"));
@@ -65,6 +66,7 @@ void Worker::End(uint64_t grace_ms) {
 }
 
 void Worker::TakeOutput(absl::string_view bytes) {
+  output_.Add(bytes);
   if (failure_) return;
   lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
   if (call_ && !failure_ &&
@@ -98,7 +100,13 @@ void Worker::TakeLine(absl::string_view line) {
     FailAndKill(WorkerFailed("the worker wrote an answer without a request id"));
   } else if (*id != Json(call_->request.id_text)) {
     // A late answer, which must not reach another caller.
+    wrote_late_answer_ = true;
     FailAndKill(WorkerFailed("the worker wrote an answer with the request id of another call"));
+  } else if (std::optional<FunctionError> inexact = InexactFailure(line)) {
+    // After a report of progress, the worker is still busy with the call.
+    const bool is_answer = json->contains("result") || json->contains("error");
+    if (!is_answer) return FailAndKill(*std::move(inexact));
+    Answer(*std::move(inexact));
   } else if (const auto result = json->find("result"); result != json->end()) {
     Answer(MakeResult(*result, call_->request.result_bytes_max));
   } else if (const auto error = json->find("error"); error != json->end()) {
@@ -130,7 +138,10 @@ void Worker::Answer(RunResult result) {
 }
 
 void Worker::Finish(RunResult result) {
-  if (auto* error = std::get_if<FunctionError>(&result)) error->error_output = error_output_.Text();
+  if (auto* error = std::get_if<FunctionError>(&result)) {
+    if (!wrote_late_answer_) error->output = output_.Text();
+    error->error_output = error_output_.Text();
+  }
   progress_->Flush();
   progress_.reset();
   const WorkerCall call = *std::exchange(call_, std::nullopt);

@@ -81,12 +81,15 @@ class Worker final : public ProgramListener {
   std::optional<FunctionError> failure_;  // Once set, further output is ignored.
   bool call_written_ = false;             // At least one byte of the present call.
   bool output_closed_ = false;
+  bool wrote_late_answer_ = false;
   bool killed_ = false;
   bool ending_ = false;
   bool has_answered_ = false;
   bool answered_now_ = false;            // In the data that is being read.
   LineSplitter lines_{size_t{4} << 20};  // Above the limit of every function.
-  TextTail error_output_;                // Since the beginning of the call.
+  // Both since the beginning of the call.
+  TextTail output_;
+  TextTail error_output_;
 };
 
 }  // namespace lamppost::rpc

@@ -40,7 +40,7 @@ for line in sys.stdin:
         say(progress={'fraction': 0.5, 'message': 'half'})
         time.sleep(call['params']['s'])
         say(result='slept')
-    elif do == 'fail': say(error={'reason': 'NO_MILK', 'message': 'none left'})
+    elif do == 'fail': os.write(2, b'empty'); say(error={'reason': 'NO_MILK', 'message': 'none left'})
     elif do == 'exit': sys.stderr.write('going\n'); sys.exit(3)
     elif do == 'crash': os.kill(os.getpid(), signal.SIGSEGV)
     elif do == 'grow': x = b'x' * (80 << 20); time.sleep(1000)
@@ -60,6 +60,7 @@ for line in sys.stdin:
     elif do == 'close': os.close(1); time.sleep(1000)
     elif do == 'answer and close': say(result=os.getpid()); os.close(1); time.sleep(1000)
     elif do == 'deaf': os.close(0); say(result=1); time.sleep(1000)
+    elif do == 'factorial': say(result=[15511210043330985984000000])
     elif do == 'env': say(result=sorted(os.environ))
 )";
 
@@ -104,6 +105,19 @@ TEST_F(WorkerRunnableTest, ForwardsProgressAndErrorsFromTheWorker) {
   EXPECT_EQ(runs_.ProgressOf(run)[0].message, "half");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("fail"))), "NO_MILK: none left");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "3");
+}
+
+TEST_F(WorkerRunnableTest, FailureHasTheOutputOfItsOwnCall) {
+  const auto function = MakeWorker();
+  for (int i = 0; i < 20; ++i) EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("fail"))).error_output, "empty");
+  EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("rubbish"))).output.substr(0, 5), "Hello");
+  EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("other"))).output, "");
+}
+
+TEST_F(WorkerRunnableTest, RejectsAnIntegerThatWouldBeRoundedAndKeepsTheWorker) {
+  const auto function = MakeWorker();
+  EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("factorial"))), "RESULT_NOT_EXACT");
+  EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "2");
 }
 
 TEST_F(WorkerRunnableTest, FailsTheCallAndReplacesAWorkerThatDies) {
