@@ -45,6 +45,7 @@ services:
   functions:
     <<: *service
     command: lamppost-rpc --id functions --enable-faults --insecure
+    stop_grace_period: 20s
     volumes: ["functions:/var/lib/lamppost"]
 
   console:

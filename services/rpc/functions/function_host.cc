@@ -1,5 +1,11 @@
 #include "services/rpc/functions/function_host.h"
 
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstring>
 #include <filesystem>
 #include <optional>
 #include <system_error>
@@ -7,7 +13,10 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
@@ -23,6 +32,28 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr size_t kBuiltInThreads = 16;  // Concurrent runs of built-in functions.
+
+// Returns a descriptor that has locked the file. The errors are those of AwaitEarlierPrograms.
+absl::StatusOr<int> LockPrograms(const std::string& path) {
+  const absl::Time deadline = absl::Now() + absl::Seconds(30);
+  for (;;) {
+    const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0) return fd;
+    const int error = errno;
+    if (fd >= 0) close(fd);
+    if (error != EWOULDBLOCK) {
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnusable,
+                       absl::StrCat("cannot lock ", path, ": ", std::strerror(error)));
+    }
+    if (absl::Now() >= deadline) {
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirInUse,
+                       absl::StrCat("programs of the previous server are still running; end the children of "
+                                    "the processes that have ",
+                                    path, " open"));
+    }
+    absl::SleepFor(absl::Milliseconds(10));
+  }
+}
 
 bool SameProblems(const Registry& a, const Registry& b) {
   if (a.problems().size() != b.problems().size()) return false;
@@ -71,6 +102,12 @@ class FunctionHost::Impl {
   std::shared_ptr<const Registry> registry() const {
     absl::MutexLock lock(&mu_);
     return registry_;
+  }
+
+  absl::Status AwaitEarlierPrograms(const std::string& lock_path) {
+    const absl::StatusOr<int> fd = LockPrograms(lock_path);
+    if (fd.ok() && !programs_->Post([this, fd = *fd] { programs_->Hold(fd); })) close(*fd);
+    return fd.status();
   }
 
   void Stop() {
@@ -165,6 +202,10 @@ FunctionHost::~FunctionHost() = default;
 
 std::shared_ptr<const Registry> FunctionHost::registry() const {
   return impl_->registry();
+}
+
+absl::Status FunctionHost::AwaitEarlierPrograms(const std::string& lock_path) {
+  return impl_->AwaitEarlierPrograms(lock_path);
 }
 
 void FunctionHost::Stop() {

@@ -42,8 +42,14 @@ class FunctionHost {
   // The present registry.
   std::shared_ptr<const Registry> registry() const;
 
-  // Kills all runs, including every process of the programs, and waits until their sinks have been notified,
-  // except for programs that were lost with the launcher. Later runs finish at once, with kNotStarted.
+  // Waits until no program of an earlier server with this lock file is left, and makes later servers wait for
+  // the programs of this one. Call it once, before the first run. FAILED_PRECONDITION: DATA_DIR_IN_USE after
+  // half a minute, or DATA_DIR_UNUSABLE.
+  absl::Status AwaitEarlierPrograms(const std::string& lock_path);
+
+  // Kills all runs, including every process of the programs after their grace period, and waits until their
+  // sinks have been notified, except for programs that were lost with the launcher. Later runs finish at
+  // once, with kNotStarted.
   void Stop();
 
  private:

@@ -12,6 +12,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <ctime>
+#include <optional>
 #include <vector>
 
 #include "absl/time/clock.h"
@@ -25,8 +26,8 @@ namespace {
 
 constexpr char kGuardName[] = "function-guard";
 // The guard's own descriptors. The guard closes all others, so that it does not keep any pipe open.
-constexpr int kReportFd = 0;
-constexpr int kFailureFd = 1;
+constexpr int kReportFd = kHeldFd + 1;
+constexpr int kFailureFd = kHeldFd + 2;
 // How long to wait for killed descendants. A process that cannot die yet, as in a system call to a dead disk,
 // must not delay the outcome; the launcher inherits it.
 constexpr uint64_t kLeftoversMs = 1000;
@@ -98,18 +99,83 @@ class LimitCheck {
   ExitWithReport(report_fd, report);
 }
 
-// Reaps dead children. Returns true once the program is among them.
-bool Reap(pid_t program, GuardReport* report) {
-  bool ended = false;
-  for (;;) {
-    int status = 0;
-    const pid_t pid = waitpid(-1, &status, WNOHANG);
-    if (pid == 0 || (pid < 0 && errno != EINTR)) return ended;
-    if (pid != program) continue;
-    ended = true;
-    report->wait_status = status;
-  }
+sigset_t AwaitedSignals() {
+  sigset_t signals;
+  sigemptyset(&signals);
+  for (const int number : {SIGCHLD, kTerminateSignal, kKillSignal}) sigaddset(&signals, number);
+  return signals;
 }
+
+// Accompanies a program from its fork to its end.
+class Guard {
+ public:
+  Guard(pid_t program, const ProgramLimits& limits)
+      : program_(program), grace_ms_(limits.grace_ms), limits_(limits) {}
+
+  // Returns once the program has ended. Its descendants may be left.
+  GuardReport AwaitEnd() {
+    const sigset_t awaited = AwaitedSignals();
+    int received = 0;
+    // During the grace period, the children may clean up for longer than the program.
+    while (ReapChildren() && (!reaped_ || kill_at_ms_)) {
+      const uint64_t now_ms = ClockMs(CLOCK_MONOTONIC);
+      if (received == kKillSignal || (kill_at_ms_ && now_ms >= *kill_at_ms_)) break;
+      if (received == kTerminateSignal && !kill_at_ms_) {
+        kill_at_ms_ = now_ms + grace_ms_;
+        Terminate();
+      }
+      report_.exceeded = limits_.Poll();
+      if (report_.exceeded != ExceededLimit::kNone) break;
+      absl::Duration pause = limits_.TimeUntilDue();
+      if (kill_at_ms_) pause = std::min(pause, absl::Milliseconds(*kill_at_ms_ - now_ms));
+      const timespec timeout = absl::ToTimespec(pause);
+      received = sigtimedwait(&awaited, nullptr, &timeout);
+    }
+    if (!reaped_) Kill();
+    return report_;
+  }
+
+ private:
+  // Returns true if a child is left.
+  bool ReapChildren() {
+    for (;;) {
+      int status = 0;
+      const pid_t pid = waitpid(-1, &status, WNOHANG);
+      if (pid == 0 || (pid < 0 && errno != EINTR)) return pid == 0;
+      if (pid != program_ || reaped_) continue;
+      reaped_ = true;
+      report_.wait_status = status;
+    }
+  }
+
+  // Sends one SIGTERM to each process. Lists them first, to spare the processes that they start to clean up.
+  // REQUIRES: the program has not been reaped, so its number has not been reused.
+  void Terminate() {
+    report_.terminated = true;
+    std::vector<pid_t> targets = {-program_};
+    for (const pid_t pid : DescendantsOf(getpid())) {
+      if (getpgid(pid) != program_) targets.push_back(pid);
+    }
+    for (const pid_t target : targets) {
+      kill(target, SIGTERM);
+      kill(target, SIGCONT);  // A stopped process cannot clean up.
+    }
+  }
+
+  // REQUIRES: as for Terminate.
+  void Kill() {
+    kill(-program_, SIGKILL);
+    kill(program_, SIGKILL);  // The program may not have its own group yet.
+    waitpid(program_, &report_.wait_status, 0);
+  }
+
+  const pid_t program_;
+  const uint64_t grace_ms_;
+  LimitCheck limits_;
+  bool reaped_ = false;                 // The program.
+  std::optional<uint64_t> kill_at_ms_;  // The end of the grace period, once that has begun.
+  GuardReport report_;
+};
 
 }  // namespace
 
@@ -121,13 +187,10 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   setsid();  // Signals to the launcher's group do not reach the guard.
   prctl(PR_SET_NAME, kGuardName);
   prctl(PR_SET_CHILD_SUBREAPER, 1);
-  sigset_t awaited;
-  sigemptyset(&awaited);
-  sigaddset(&awaited, SIGCHLD);
-  sigaddset(&awaited, SIGTERM);
+  const sigset_t awaited = AwaitedSignals();
   sigprocmask(SIG_SETMASK, &awaited, nullptr);
-  signal(SIGTERM, SIG_DFL);
-  prctl(PR_SET_PDEATHSIG, SIGTERM);
+  signal(kTerminateSignal, SIG_DFL);
+  prctl(PR_SET_PDEATHSIG, kKillSignal);
   if (getppid() != launcher) _exit(0);
 
   int failure_ends[2];
@@ -141,19 +204,7 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   dup2(failure_ends[0], kFailureFd);
   syscall(SYS_close_range, kFailureFd + 1, ~0U, 0);
 
-  GuardReport report;
-  LimitCheck limits(spec.limits);
-  while (!Reap(program, &report)) {
-    const ExceededLimit exceeded = limits.Poll();
-    const timespec pause = absl::ToTimespec(limits.TimeUntilDue());
-    if (exceeded == ExceededLimit::kNone && sigtimedwait(&awaited, nullptr, &pause) != SIGTERM) continue;
-    report.exceeded = exceeded;
-    // The program has not been reaped, so its number has not been reused.
-    kill(-program, SIGKILL);
-    kill(program, SIGKILL);  // The program may not have its own group yet.
-    waitpid(program, &report.wait_status, 0);
-    break;
-  }
+  GuardReport report = Guard(program, spec.limits).AwaitEnd();
   KillAllChildren(ChildrenOf, kLeftoversMs);
   [[maybe_unused]] const ssize_t bytes = read(kFailureFd, &report.failure, sizeof(report.failure));
   ExitWithReport(kReportFd, report);

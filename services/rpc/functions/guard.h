@@ -12,6 +12,7 @@
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_GUARD_H_
 #define LAMPPOST_SERVICES_RPC_FUNCTIONS_GUARD_H_
 
+#include <signal.h>
 #include <sys/types.h>
 
 #include <cstdint>
@@ -22,11 +23,19 @@
 
 namespace lamppost::rpc {
 
+// The signals that end a guard's program with all its descendants. Block both before the fork of a guard.
+inline constexpr int kTerminateSignal = SIGTERM;  // With SIGTERM, and with SIGKILL after their grace period.
+inline constexpr int kKillSignal = SIGUSR1;       // With SIGKILL at once, also during the grace period.
+
+// The launcher's descriptor that each guard keeps open, too. See ProgramHost::Hold.
+inline constexpr int kHeldFd = 0;
+
 // The end of the program, which the guard sends before it exits. A killed guard sends nothing.
 struct GuardReport {
   ExecFailure failure;  // error is 0 if the program has run.
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
+  bool terminated = false;  // As in LaunchReport.
 };
 
 // Opens a non-blocking channel for one report, or sets errno. It is a pair of sockets, because a program
@@ -34,7 +43,7 @@ struct GuardReport {
 bool OpenPrivateChannel(int (&ends)[2]);
 
 // Turns the process into the guard of the program, which gets the four descriptors. Call it in a fork of the
-// launcher. SIGTERM ends the program with all its descendants.
+// launcher.
 [[noreturn]] void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int report_fd,
                                pid_t launcher);
 

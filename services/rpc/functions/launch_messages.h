@@ -16,10 +16,14 @@ namespace lamppost::rpc {
 
 using ProgramId = uint64_t;  // Unique within a server process.
 
+// The time for a program to clean up, from SIGTERM to SIGKILL.
+inline constexpr uint64_t kGraceMs = 5000;
+
 // Limits for all processes of a program together, which its guard enforces. 0: no limit.
 struct ProgramLimits {
   uint64_t cpu_s = 0;
-  uint64_t memory_bytes = 0;  // As MemoryBytesOf counts them.
+  uint64_t memory_bytes = 0;     // As MemoryBytesOf counts them.
+  uint64_t grace_ms = kGraceMs;  // 0: no time.
 };
 
 // The limit for which a guard has killed its program.
@@ -39,7 +43,8 @@ inline constexpr size_t kLaunchPacketBytesMax = 64 * 1024;
 inline constexpr int kProgramFds = 4;
 
 struct LaunchRequest {
-  enum class Kind : uint32_t { kStart, kKill };
+  // kKill: as ProgramHost::Kill. kHold: as ProgramHost::Hold, with one descriptor.
+  enum class Kind : uint32_t { kStart, kKill, kHold };
 
   Kind kind = Kind::kStart;
   ProgramId program = 0;
@@ -58,6 +63,7 @@ struct LaunchReport {
   // Otherwise: the status of wait(2).
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
+  bool terminated = false;  // The guard has sent SIGTERM before the program ended.
 };
 
 // Returns the packet, or nothing if it is too large or a string contains a NUL.

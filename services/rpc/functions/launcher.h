@@ -3,9 +3,9 @@
 // fork() is unsafe in a process with gRPC's threads, and a server that is killed with SIGKILL could not end
 // its programs. So main() forks a launcher first, while there is only one thread. The launcher is small and
 // single-threaded. It starts each program behind a guard and reports its end. When the server is gone, it
-// ends all programs with all of their descendants, and itself. If the launcher is killed instead, the server
-// inherits its programs (PR_SET_CHILD_SUBREAPER); see ProgramHost. If both are killed, the guards end their
-// programs.
+// kills all programs with all of their descendants at once, and exits. If the launcher is killed instead, the
+// server inherits its programs (PR_SET_CHILD_SUBREAPER); see ProgramHost. If both are killed, the guards end
+// their programs.
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_LAUNCHER_H_
 #define LAMPPOST_SERVICES_RPC_FUNCTIONS_LAUNCHER_H_
 

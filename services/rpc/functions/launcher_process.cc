@@ -73,7 +73,8 @@ class LauncherProcess {
                       {signal_fd_, POLLIN, 0}};
       if (poll(fds, 2, -1) < 0) continue;
       if (fds[1].revents != 0) TakeSignals();
-      if (fds[0].revents & (POLLIN | POLLHUP | POLLERR)) TakeRequest();
+      if (fds[0].revents & POLLHUP) break;  // Starts no program for a server that is gone.
+      if (fds[0].revents & (POLLIN | POLLERR)) TakeRequest();
       SendReports();
     }
     KillEverything();
@@ -93,7 +94,9 @@ class LauncherProcess {
     sigaddset(&children, SIGCHLD);
     signal_fd_ = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
     sigset_t blocked = children;
-    sigaddset(&blocked, SIGTERM);  // Keeps a SIGTERM that arrives before the guard is ready.
+    // A guard keeps these signals if they arrive before it is ready.
+    sigaddset(&blocked, kTerminateSignal);
+    sigaddset(&blocked, kKillSignal);
     sigprocmask(SIG_SETMASK, &blocked, nullptr);
     fcntl(socket_, F_SETFL, O_NONBLOCK);
     packet_.resize(kLaunchPacketBytesMax);
@@ -110,6 +113,8 @@ class LauncherProcess {
       connected_ = false;  // The socket is closed. Invalid messages do not occur.
     } else if (request->kind == LaunchRequest::Kind::kKill) {
       Kill(request->program);
+    } else if (request->kind == LaunchRequest::Kind::kHold) {
+      if (fd_count > 0) dup2(fds[0], kHeldFd);
     } else if (fd_count < kProgramFds) {
       ReportFailure(request->program, LaunchStep::kReceive, EMFILE);
     } else {
@@ -156,11 +161,11 @@ class LauncherProcess {
 
   void Kill(ProgramId program) {
     const auto found = pids_.find(program);
-    if (found != pids_.end()) EndGuard(found->second);
+    if (found != pids_.end()) SignalGuard(found->second, kTerminateSignal);
   }
 
-  static void EndGuard(pid_t pid) {
-    kill(pid, SIGTERM);
+  static void SignalGuard(pid_t pid, int number) {
+    kill(pid, number);
     kill(pid, SIGCONT);  // The program may have stopped its guard.
   }
 
@@ -215,6 +220,7 @@ class LauncherProcess {
     report.error = guard.failure.error;
     report.wait_status = guard.wait_status;
     report.exceeded = guard.exceeded;
+    report.terminated = guard.terminated;
     reports_.push_back(report);
   }
 
@@ -232,7 +238,7 @@ class LauncherProcess {
   }
 
   void KillEverything() {
-    for (const auto& [pid, program] : programs_) EndGuard(pid);
+    for (const auto& [pid, program] : programs_) SignalGuard(pid, kKillSignal);
     const time_t deadline = time(nullptr) + kCleanupMs / 1000;
     // Each death may bring new children.
     while (time(nullptr) < deadline) {

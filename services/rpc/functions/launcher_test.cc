@@ -170,19 +170,24 @@ TEST_F(LauncherTest, LeavesNoProcessesWhenAProgramKillsTheLauncher) {
 }
 
 // Acts as a server with a launcher and a run that never ends. Reports the launcher's process id once the run
-// has started.
-[[noreturn]] void RunServer(int report, const std::string& directory) {
+// has started, and has ignored the SIGTERM of a kill if `cancels` is set.
+[[noreturn]] void RunServer(int report, const std::string& directory, bool cancels) {
   Launcher launcher = *Launcher::Fork();
   std::shared_ptr<ProgramHost> host = *ProgramHost::Start(launcher.fd());
   ProgramSpec program;
   program.command = {directory + "/program"};
   program.environment = {PathVariable()};
   program.directory = directory;
+  program.limits.grace_ms = 3'600'000;
   auto function = std::make_shared<Function>();
   function->runnable = std::make_shared<ProcessRunnable>(host, program);
   RunCollector runs;
   const RunId run = runs.Start(*function, {});
   runs.WaitForProgress(run);
+  if (cancels) {
+    function->runnable->Kill(run);
+    Eventually([&] { return runs.ProgressOf(run).size() > 1; });
+  }
   const pid_t pid = launcher.pid();
   [[maybe_unused]] const ssize_t written = write(report, &pid, sizeof(pid));
   runs.Wait(run);
@@ -193,24 +198,26 @@ class KilledServerTest : public ::testing::TestWithParam<std::string> {};
 
 TEST_P(KilledServerTest, LeavesNoProcessesStartedByItsPrograms) {
   const std::string directory = NewDirectory();
-  WriteScript(directory + "/program",
-              std::string(kDaemon) +
-                  "import signal, subprocess\nsignal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
-                  "subprocess.Popen(['sleep', '1000'])\n"
-                  "time.sleep(0.3)\nos.write(3, b'1\\n')\ntime.sleep(1000)\n");
+  WriteScript(
+      directory + "/program",
+      std::string(kDaemon) +
+          "import signal, subprocess\nsignal.signal(signal.SIGTERM, lambda *_: os.write(3, b'2\\n'))\n"
+          "subprocess.Popen(['sleep', '1000'])\n"
+          "time.sleep(0.3)\nos.write(3, b'1\\n')\ntime.sleep(1000)\n");
   int report[2];
   ASSERT_EQ(pipe(report), 0);
   const pid_t server = fork();
-  if (server == 0) RunServer(report[1], directory);
+  const bool cancels = GetParam() == "DuringTheGracePeriod";
+  if (server == 0) RunServer(report[1], directory, cancels);
   close(report[1]);
   pid_t launcher = 0;
   ASSERT_EQ(read(report[0], &launcher, sizeof(launcher)), static_cast<ssize_t>(sizeof(launcher)));
   close(report[0]);
-  EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher).size() == 5u; }));
+  EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher).size() == (cancels ? 1u : 5u); }));
   const std::vector<pid_t> guards = ChildrenOf(launcher);
   ASSERT_EQ(guards.size(), 1u);
   if (GetParam() != "AfterItsLauncher") kill(server, SIGSTOP);  // Hides the launcher's end from it.
-  if (GetParam() != "Alone") kill(launcher, SIGKILL);
+  if (absl::EndsWith(GetParam(), "ItsLauncher")) kill(launcher, SIGKILL);
   // Kills the server at once after the guard has ended, without the pauses of Eventually.
   const absl::Time deadline = absl::Now() + absl::Seconds(60);
   while (GetParam() == "AfterItsLauncher" && !EnvironmentVariable(guards[0], "PATH").empty())
@@ -223,7 +230,8 @@ TEST_P(KilledServerTest, LeavesNoProcessesStartedByItsPrograms) {
 }
 
 INSTANTIATE_TEST_SUITE_P(KilledServerTest, KilledServerTest,
-                         ::testing::Values("Alone", "WithItsLauncher", "AfterItsLauncher"),
+                         ::testing::Values("Alone", "WithItsLauncher", "AfterItsLauncher",
+                                           "DuringTheGracePeriod"),
                          [](const auto& info) { return info.param; });
 
 TEST(LauncherProcessTest, UsesADifferentProcessNameThanTheServer) {

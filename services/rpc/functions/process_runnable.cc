@@ -1,5 +1,6 @@
 #include "services/rpc/functions/process_runnable.h"
 
+#include <signal.h>
 #include <sys/wait.h>
 
 #include <memory>
@@ -133,8 +134,10 @@ class ProcessRunnable::Run final : public ProgramListener {
     }
   }
 
-  RunResult ResultOf(const ProgramEnd& end) const {
+  RunResult ResultOf(ProgramEnd end) const {
     if (!end.not_started.empty()) return FailureOf(end);
+    // A program that exits after SIGTERM has cleaned up, but has not done its work.
+    if (end.terminated) end.wait_status = SIGTERM;
     const bool exited = WIFEXITED(end.wait_status);
     if ((killed_ || host_->stopping()) && !exited) return KilledFailure();
     if (too_large_) {

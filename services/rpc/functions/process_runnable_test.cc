@@ -304,6 +304,25 @@ TEST_F(ProcessRunnableTest, KillEndsAllProcessesOfTheRun) {
   function->runnable->Kill(999);
 }
 
+TEST_F(ProcessRunnableTest, KillLetsAllProcessesCleanUpBeforeTheRunEnds) {
+  // The child has its own session, and cleans up once the program is gone.
+  ProgramSpec program = Program(R"(#!/bin/sh
+trap 'echo 1; exit 0' TERM
+setsid sh -c "trap 'while kill -0 $$; do sleep 0.01; done; echo child >&2; exit' TERM
+  echo 1 >&3; while :; do sleep 0.01; done" &
+wait
+)");
+  program.limits.grace_ms = 3'600'000;
+  const auto function = MakeFunction(program);
+  const RunId run = runs_.Start(*function, {});
+  runs_.WaitForProgress(run);
+  function->runnable->Kill(run);
+  const FunctionError error = ErrorOf(runs_.Wait(run));
+  EXPECT_EQ(error.reason, kKilled) << "exit code 0 after SIGTERM is no success";
+  EXPECT_EQ(error.output, "1\n");
+  EXPECT_THAT(error.error_output, ::testing::EndsWith("child\n"));
+}
+
 TEST_F(ProcessRunnableTest, ReturnsTheResultEvenIfAChildKeepsTheOutputOpen) {
   EXPECT_EQ(TextOf(Call("#!/bin/sh\nsleep 1000 &\necho 1\n")), "1");
   EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher_.pid()).empty(); }));

@@ -41,7 +41,8 @@ namespace asio = boost::asio;
 using boost::system::error_code;
 using Descriptor = asio::posix::stream_descriptor;
 
-constexpr std::chrono::seconds kStopTimeout{10};  // Then Stop abandons the programs that still run.
+// Then Stop abandons the programs that still run.
+constexpr std::chrono::milliseconds kStopTimeout{kGraceMs + 5000};
 constexpr uint64_t kGuardsTimeoutMs = 2000;
 constexpr uint64_t kOrphansTimeoutMs = 5000;
 constexpr char kLauncherIsGone[] = "the process that starts programs has stopped";
@@ -69,7 +70,7 @@ std::string WhyNotStarted(const LaunchReport& report, const ProgramSpec& spec) {
   }
 }
 
-// A packet to the launcher, with the descriptors of a program to start.
+// A packet to the launcher, with at most kProgramFds descriptors.
 struct Packet {
   ProgramId program = 0;
   std::string bytes;
@@ -82,15 +83,16 @@ int SendPacket(int socket, Packet* packet) {
   msghdr message = {};
   message.msg_iov = &data;
   message.msg_iovlen = 1;
-  alignas(cmsghdr) char control[CMSG_SPACE(kProgramFds * sizeof(int))];
+  alignas(cmsghdr) char control[CMSG_SPACE(kProgramFds * sizeof(int))] = {};
   if (!packet->fds.empty()) {
+    const size_t fds_bytes = packet->fds.size() * sizeof(int);
     message.msg_control = control;
-    message.msg_controllen = sizeof(control);
+    message.msg_controllen = CMSG_SPACE(fds_bytes);
     cmsghdr* const header = CMSG_FIRSTHDR(&message);
     header->cmsg_level = SOL_SOCKET;
     header->cmsg_type = SCM_RIGHTS;
-    header->cmsg_len = CMSG_LEN(kProgramFds * sizeof(int));
-    std::memcpy(CMSG_DATA(header), packet->fds.data(), kProgramFds * sizeof(int));
+    header->cmsg_len = CMSG_LEN(fds_bytes);
+    std::memcpy(CMSG_DATA(header), packet->fds.data(), fds_bytes);
   }
   return sendmsg(socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 ? errno : 0;
 }
@@ -187,6 +189,8 @@ class AsioProgramHost final : public ProgramHost {
   void Kill(ProgramId id) override {
     if (Find(id) != nullptr) Send({id, *EncodeRequest({LaunchRequest::Kind::kKill, id, {}}), {}});
   }
+
+  void Hold(int fd) override { Send({0, *EncodeRequest({LaunchRequest::Kind::kHold, 0, {}}), {fd}}); }
 
   TimerId RunAfter(uint64_t ms, Task task) override {
     const TimerId id = ++last_timer_;
@@ -336,6 +340,7 @@ class AsioProgramHost final : public ProgramHost {
       if (report.error != 0) end.not_started = WhyNotStarted(report, program->spec);
       end.wait_status = report.wait_status;
       end.exceeded = report.exceeded;
+      end.terminated = report.terminated;
       end.limits = program->spec.limits;
       End(report.program, end);
     }

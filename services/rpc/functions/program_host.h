@@ -21,6 +21,7 @@ struct ProgramEnd {
   std::string not_started;  // Why it did not start. Empty unless it is certain that exec has not succeeded.
   int wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
+  bool terminated = false;  // It got SIGTERM from its guard, so even exit code 0 does not mean success.
   ProgramLimits limits;
 };
 
@@ -39,7 +40,7 @@ class ProgramListener {
   virtual void OutputClosed() {}
   // The program is gone. Its remaining output may still arrive.
   virtual void Ending() {}
-  // The last call, exactly once and never within Launch. The whole process group is dead by then.
+  // The last call, exactly once and never within Launch. All its processes are dead by then.
   virtual void Ended(const ProgramEnd& end) = 0;
   // Called instead of Ended if the launcher is gone and may have started the program.
   virtual void Lost() {}
@@ -77,7 +78,11 @@ class ProgramHost {
   // Input that the program does not read is dropped. No effect if the program has ended or closed its input.
   virtual void Write(ProgramId program, absl::string_view input) = 0;
   virtual void CloseInput(ProgramId program) = 0;  // After the program has read everything.
+  // Sends SIGTERM to the program and its descendants, and SIGKILL after ProgramLimits::grace_ms.
   virtual void Kill(ProgramId program) = 0;
+  // Takes a descriptor, and keeps it open until the launcher and all later programs have ended, even if this
+  // process is killed. Call it at most once.
+  virtual void Hold(int fd) = 0;
 
   // When the host stops, pending timers run at once.
   virtual TimerId RunAfter(uint64_t ms, Task task) = 0;

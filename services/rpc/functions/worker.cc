@@ -67,7 +67,7 @@ void Worker::End(uint64_t grace_ms) {
 
 void Worker::TakeOutput(absl::string_view bytes) {
   output_.Add(bytes);
-  if (failure_) return;
+  if (failure_ || killed_ || host_->stopping()) return;
   lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
   if (call_ && !failure_ &&
       lines_.pending_bytes() > call_->request.result_bytes_max + kAroundResultBytesMax) {
@@ -190,7 +190,7 @@ FunctionError Worker::FailureAt(const ProgramEnd& end) const {
   if (failure_) return *failure_;
   FunctionError error = FailureOf(end);
   if (end.exceeded != ExceededLimit::kNone) return error;
-  if (output_closed_ && error.signal == SIGKILL)
+  if (output_closed_ && end.terminated && error.signal)
     return WorkerFailed("the worker closed its standard output during the call");
   error.reason = reasons::kWorkerFailed;
   error.message = absl::StrCat("the worker ended during the call: ", error.message);

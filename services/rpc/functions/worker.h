@@ -42,7 +42,7 @@ class Worker final : public ProgramListener {
   void Take(WorkerCall call);
   // The run of the present call.
   std::optional<RunId> run() const;
-  // Kills the worker and its call.
+  // Ends the worker as ProgramHost::Kill does. Its call ends with it, even if it still answers.
   void Kill();
   // Closes the worker's input, and kills the worker if it has not ended after the grace period.
   void End(uint64_t grace_ms);

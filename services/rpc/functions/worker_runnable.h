@@ -8,7 +8,7 @@
 // Every line has the request_id of its call, so that a late answer is never returned for another call.
 //
 // Workers are started on demand and reused. After a long idle time, they are ended by closing their input
-// and, if necessary, with SIGKILL.
+// and, if necessary, with signals.
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_WORKER_RUNNABLE_H_
 #define LAMPPOST_SERVICES_RPC_FUNCTIONS_WORKER_RUNNABLE_H_
 
@@ -27,7 +27,7 @@ class WorkerPool;
 struct WorkerOptions {
   size_t workers_max = 16;
   uint64_t idle_ms = 60'000;      // Workers are ended after this idle time.
-  uint64_t end_grace_ms = 2'000;  // The time from closing a worker's input to SIGKILL.
+  uint64_t end_grace_ms = 2'000;  // The time from closing a worker's input to SIGTERM.
   // The delay before the next start if a worker has ended without answering a call. It doubles each time, up
   // to back_off_max_ms.
   uint64_t back_off_ms = 100;

@@ -61,6 +61,10 @@ for line in sys.stdin:
     elif do == 'answer and close': say(result=os.getpid()); os.close(1); time.sleep(1000)
     elif do == 'deaf': os.close(0); say(result=1); time.sleep(1000)
     elif do == 'factorial': say(result=[15511210043330985984000000])
+    elif do == 'clean up':
+        signal.signal(signal.SIGTERM, lambda *_: (say(result='half'), os.write(2, b'clean'), os._exit(0)))
+        os.write(1, b'{"request_id": "%s", "progress": {}}\n' % call['request_id'].encode())
+        while True: time.sleep(0.01)
     elif do == 'env': say(result=sorted(os.environ))
 )";
 
@@ -198,6 +202,19 @@ TEST_F(WorkerRunnableTest, KillsTheWorkerOfAKilledRun) {
   function->runnable->Kill(running);
   EXPECT_EQ(ReasonOf(runs_.Wait(running)), kKilled);
   EXPECT_EQ(TextOf(runs_.Wait(waiting)), "1");
+}
+
+TEST_F(WorkerRunnableTest, KilledWorkerCleansUpBeforeItsCallEnds) {
+  ProgramSpec program = Program(kWorker);
+  program.limits.grace_ms = 3'600'000;
+  Function function;
+  function.runnable = std::make_shared<WorkerRunnable>(host_, program, WorkerOptions());
+  const RunId run = runs_.Start(function, Do("clean up"));
+  runs_.WaitForProgress(run);
+  function.runnable->Kill(run);
+  const FunctionError error = ErrorOf(runs_.Wait(run));
+  EXPECT_EQ(error.reason, kKilled);
+  EXPECT_EQ(error.error_output, "clean");
 }
 
 TEST_F(WorkerRunnableTest, BacksOffBetweenRestartsOfAFailingWorker) {

@@ -25,6 +25,7 @@
 #include "services/rpc/core/registry.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/functions/function_host.h"
+#include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/functions/launcher.h"
 #include "services/rpc/server/driver.h"
 #include "services/rpc/server/faults.h"
@@ -42,7 +43,7 @@ namespace lamppost::rpc {
 namespace {
 
 // The time for killed runs to end and for their outcomes to be recorded.
-constexpr int64_t kKillMs = 3000;
+constexpr int64_t kKillMs = kGraceMs + 3000;
 // The time for the last answers to reach the clients after a fatal error.
 constexpr int64_t kFailedMs = 500;
 // etcd accepts requests of at most 1.5 MiB, and a result can double in size when it is written into its
@@ -146,6 +147,11 @@ absl::Status RpcServer::Open(Launcher launcher) {
   host_ = *std::move(host);
   driver_ = std::make_unique<Driver>(MakeDriverOptions(), store_.get(), host_->registry());
   if (absl::Status status = driver_->Start(); !status.ok()) return status;
+  // This store now treats the runs of its previous server as ended. In etcd, they end with its lease.
+  if (settings_.store.kind == StoreChoice::Kind::kRocksDb && !settings_.functions_directory.empty()) {
+    const absl::Status status = host_->AwaitEarlierPrograms(settings_.data_directory + "/programs.lock");
+    if (!status.ok()) return status;
+  }
   absl::MutexLock lock(&mutex_);
   started_driver_ = driver_.get();
   driver_->SetRegistry(host_->registry());

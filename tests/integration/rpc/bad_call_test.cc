@@ -122,7 +122,7 @@ class FunctionFailureTest : public ::testing::Test {
 TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   functions_.AddShell("text", "echo no JSON");
   functions_.AddShell("large", "head -c 3000000 /dev/zero | tr '\\0' 1");
-  functions_.AddShell("exits", "echo sorry >&2; exit 7");
+  functions_.AddShell("exits", "echo no table; echo sorry >&2; exit 7");
   functions_.AddShell("dies", "kill -9 $$");
   functions_.AddShell("silent", "cat >/dev/null");
   functions_.AddShell("hangs", "sleep 100", R"("time_limit_ms":300,)");
@@ -136,6 +136,7 @@ TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   EXPECT_EQ(TextOf(exits), "error EXIT_CODE");
   EXPECT_EQ(exits.error().exit_code(), 7);
   EXPECT_THAT(exits.error().error_output(), HasSubstr("sorry"));
+  EXPECT_EQ(exits.error().output(), "no table\n");
   const rpc::v1::Outcome dies = OutcomeOf("dies");
   EXPECT_EQ(TextOf(dies), "error SIGNAL");
   EXPECT_EQ(dies.error().signal(), 9);

@@ -135,19 +135,46 @@ TEST(Drain, FinishesRunningCallsAndRejectsNewOnes) {
   EXPECT_EQ(server.process()->Wait(absl::Seconds(10)).value(), 0);
 }
 
+TEST(Start, WaitsForTheProgramsOfAKilledServer) {
+  const std::string ids = NewTestPath("ids");
+  FunctionsDirectory functions;
+  // The first run delays its own end, because a stopped guard kills nothing. A later run looks for the first.
+  functions.AddShell("job",
+                     absl::StrCat("if read program rest <", ids, R"(; then
+  [ -e /proc/$program ] && echo true || echo false
+else
+  launcher=$(cut -d ' ' -f 4 /proc/$PPID/stat)
+  kill -STOP $PPID $launcher
+  echo $$ $launcher >)",
+                                  ids, "\n  sleep 2; kill -CONT $launcher; sleep 60\nfi"),
+                     R"("idempotent":true,)");
+  RpcServer server({"--functions-dir", functions.path()});
+  ASSERT_OK(server.Start());
+  const std::string id = NewRequestId();
+  std::thread caller([&] { server.client()->Call(id, "job", "{}").IgnoreError(); });
+  EXPECT_OK(WaitFor("the run to start", absl::Seconds(20), [&] { return !ReadFile(ids).empty(); }));
+  server.Kill();
+  caller.join();
+  ASSERT_OK(server.Start());
+  const auto again = server.client()->Call(id, "job", "{}");
+  ASSERT_OK(again.status());
+  EXPECT_EQ(TextOf(again->outcome()), "false");
+}
+
 TEST(Drain, StopsLongCallsWithAnUnknownOutcome) {
   FunctionsDirectory functions;
-  functions.AddShell("long", "sleep 60");
+  const std::string notes = NewTestPath("notes");
+  functions.AddShell("long",
+                     absl::StrCat("exec >", notes, "; trap 'echo cleaned up; exit' TERM; echo started\n",
+                                  "while :; do sleep 0.01; done"));
   RpcServer server({"--functions-dir", functions.path(), "--drain-ms", "300"});
   ASSERT_OK(server.Start());
   const std::string id = NewRequestId();
   absl::StatusOr<rpc::v1::CallResponse> cut;
   std::thread caller([&] { cut = server.client()->Call(id, "long", "{}"); });
-  EXPECT_OK(WaitFor("the run to start", absl::Seconds(10), [&] {
-    const auto info = server.client()->GetCall(id);
-    return info.ok() && info->state() == rpc::v1::CALL_STATE_RUNNING;
-  }));
-  EXPECT_EQ(server.Stop(absl::Seconds(10)).value(), 0);
+  EXPECT_OK(WaitFor("the run to start", absl::Seconds(10), [&] { return !ReadFile(notes).empty(); }));
+  EXPECT_EQ(server.Stop(absl::Seconds(20)).value(), 0);
+  EXPECT_EQ(ReadFile(notes), "started\ncleaned up\n");
   caller.join();
   ASSERT_OK(server.Start());
   const auto after = server.client()->Call(id, "long", "{}");

@@ -121,6 +121,7 @@ class ProgramTest : public ::testing::Test {
     program.command = {directory_ + "/program"};
     program.environment = {PathVariable(), "LANG=C.UTF-8"};
     program.directory = directory_;
+    program.limits.grace_ms = 100;
     return program;
   }
 
