@@ -18,7 +18,7 @@ TEST(DirectoryWatcherTest, NoticesARemovedDirectoryWithoutInotify) {
   const std::string directory = NewDirectory();
   std::atomic<bool> noticed{false};
   DirectoryWatcher::Hooks hooks;
-  hooks.state = [&] { return FunctionsDirectory(directory, nullptr).State(); };
+  hooks.state = [&] { return FunctionsDirectory(directory, "/work", nullptr).State(); };
   // The first call removes the directory, which must cause a second one.
   hooks.changed = [&] { noticed = !std::filesystem::remove(directory); };
   rlimit before = {};

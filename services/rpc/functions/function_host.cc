@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -32,6 +33,23 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr size_t kBuiltInThreads = 16;  // Concurrent runs of built-in functions.
+
+std::filesystem::path AbsolutePath(const std::string& path) {
+  std::error_code error;
+  return std::filesystem::absolute(path, error).lexically_normal();
+}
+
+// True if `inner` is `outer` or lies below it, as it is written or with its links resolved.
+bool IsWithin(const std::string& inner, const std::string& outer) {
+  std::error_code error;
+  for (std::filesystem::path path : {AbsolutePath(inner), std::filesystem::weakly_canonical(inner, error)}) {
+    for (;; path = path.parent_path()) {
+      if (std::filesystem::equivalent(path, outer, error)) return true;
+      if (!path.has_relative_path()) break;
+    }
+  }
+  return false;
+}
 
 // Returns a descriptor that has locked the file. The errors are those of AwaitEarlierPrograms.
 absl::StatusOr<int> LockPrograms(const std::string& path) {
@@ -73,6 +91,24 @@ void LogRegistry(const Registry& registry) {
 
 }  // namespace
 
+absl::Status PrepareWorkDirectory(const std::string& path,
+                                  const std::vector<std::string>& protected_directories) {
+  const auto unusable = [&](absl::string_view why) {
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnusable,
+        absl::StrCat("programs cannot start in ", path, ": ", why, "; choose another --data-dir"));
+  };
+  std::error_code error;
+  std::filesystem::create_directories(std::filesystem::path(path).parent_path(), error);
+  if (error) return unusable(error.message());
+  if (mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return unusable(std::strerror(errno));
+  if (!std::filesystem::is_directory(path, error)) return unusable("it is not a directory");
+  for (const std::string& each : protected_directories) {
+    if (IsWithin(each, path)) return unusable(absl::StrCat("the files that they save could change ", each));
+  }
+  return absl::OkStatus();
+}
+
 class FunctionHost::Impl {
  public:
   Impl(FunctionHostOptions options, Launcher launcher, OnChange on_change)
@@ -90,10 +126,8 @@ class FunctionHost::Impl {
       registry_ = MakeRegistry({});
       return absl::OkStatus();
     }
-    std::error_code error;
-    const std::string path =
-        std::filesystem::absolute(options_.functions_directory, error).lexically_normal();
-    directory_.emplace(path, programs_);
+    const std::string path = AbsolutePath(options_.functions_directory);
+    directory_.emplace(path, AbsolutePath(options_.work_directory), programs_);
     registry_ = MakeRegistry(directory_->Load());
     LogRegistry(*registry_);
     return Watch(path);

@@ -7,6 +7,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -17,12 +18,19 @@ namespace lamppost::rpc {
 
 struct FunctionHostOptions {
   std::string functions_directory;  // Empty: built-in functions only.
+  std::string work_directory;       // For programs; see PrepareWorkDirectory.
   std::string counter_directory;    // For the function "counter"; created on demand.
   // Called if the launcher was killed: INTERNAL (LAUNCHER_GONE). All programs are dead, their outcomes are
   // unknown, and no program can start, so the process should end. Called at most once, on a thread
   // of the host, possibly before Start returns, and not after Stop.
   std::function<void(const absl::Status&)> on_fatal_error;
 };
+
+// Creates the directory in which programs start. A program may save its params there under any name, so it
+// must not be or contain one of the `protected_directories`. FAILED_PRECONDITION (DATA_DIR_UNUSABLE)
+// otherwise, or if it cannot be created.
+absl::Status PrepareWorkDirectory(const std::string& path,
+                                  const std::vector<std::string>& protected_directories);
 
 // Thread-safe, except for Stop.
 class FunctionHost {

@@ -35,6 +35,7 @@ class FunctionHostTest : public ::testing::Test {
     launcher_ = launcher.pid();
     FunctionHostOptions options;
     options.functions_directory = directory_;
+    options.work_directory = directory_ + "-work";
     options.counter_directory = directory_ + "-counters";
     options.on_fatal_error = [this](const absl::Status& status) {
       absl::MutexLock lock(&mu_);
@@ -108,14 +109,38 @@ TEST_F(FunctionHostTest, RegistersBuiltInAndManifestFunctions) {
 }
 
 TEST_F(FunctionHostTest, DefaultManifestAddsNoLimitOfTheKernel) {
-  setenv("HOME", "/home/server", 1);
   WriteScript(directory_ + "/f", R"sh(#!/bin/sh
 limits() { grep -v 'core file' "/proc/$1/limits"; }
-[ "$(limits $$)" = "$(limits $PPID)" ] && echo "[\"$HOME\", $(cat /proc/$$/oom_score_adj)]"
+[ "$(limits $$)" = "$(limits $PPID)" ] && cat /proc/$$/oom_score_adj
 )sh");
   WriteManifest("f.json", R"({"command": ["./f"]})");
   StartHost();
-  EXPECT_EQ(Call("f"), R"(["/home/server",1000])");
+  EXPECT_EQ(Call("f"), "1000");
+}
+
+TEST_F(FunctionHostTest, ProgramsStartInTheWorkDirectoryAndFindFilesBesideTheManifest) {
+  WriteScript(directory_ + "/f", "cat >saved.json; cat \"$1\" >~/copy.json; echo 1\n");
+  WriteManifest("text", "beside");
+  WriteManifest("f.json", R"({"command": ["sh", "./f", "./text"]})");
+  StartHost();
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_EQ(Call("f"), "1");
+    std::string copy;
+    std::ifstream(directory_ + "-work/copy.json") >> copy;
+    EXPECT_EQ(copy, "beside");
+    EXPECT_EQ(std::filesystem::remove_all(directory_ + "-work"), 3u);  // The next run creates it again.
+  }
+}
+
+TEST(WorkDirectoryTest, MustNotContainAProtectedDirectory) {
+  const std::string top = NewDirectory();
+  const std::string work = top + "/data/work";
+  EXPECT_TRUE(PrepareWorkDirectory(work, {top, top + "/data"}).ok());
+  std::filesystem::create_directory(work + "/inner");
+  std::filesystem::create_directory_symlink(work + "/inner", top + "/link");
+  std::filesystem::create_directory_symlink(top, work + "/way-out");
+  for (const std::string& each : {work, work + "/inner/", top + "/link", work + "/way-out"})
+    EXPECT_EQ(ErrorReason(PrepareWorkDirectory(work, {each})), "DATA_DIR_UNUSABLE") << each;
 }
 
 TEST_F(FunctionHostTest, ReportsBadManifestsAndKeepsOtherFunctionsWorking) {

@@ -123,7 +123,7 @@ absl::StatusOr<FunctionsDirectory::Loaded> FunctionsDirectory::LoadFile(const st
   used_paths_.insert(manifest_path);
   absl::StatusOr<std::string> text = ReadManifest(manifest_path);
   if (!text.ok()) return text.status();
-  absl::StatusOr<Manifest> manifest = ParseManifest(*text, file, path_);
+  absl::StatusOr<Manifest> manifest = ParseManifest(*text, file, work_directory_);
   if (!manifest.ok()) return manifest.status();
   Loaded loaded;
   loaded.signature = *std::move(text);
@@ -139,6 +139,9 @@ absl::StatusOr<FunctionsDirectory::Loaded> FunctionsDirectory::LoadFile(const st
   if (!path.ok()) return path.status();
   absl::StrAppend(&loaded.signature, "\n", *path);
   command.front() = *std::move(path);
+  for (std::string& word : command) {
+    if (absl::StartsWith(word, "./")) word.replace(0, 1, path_);
+  }
   const bool same = before != nullptr && before->signature == loaded.signature;
   loaded.function = same ? before->function : Make(*std::move(manifest));
   return loaded;

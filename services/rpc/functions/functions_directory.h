@@ -28,9 +28,9 @@ class FunctionsDirectory {
     std::vector<FunctionProblem> problems;         // Of other files, or of the directory itself.
   };
 
-  // `path` is absolute.
-  FunctionsDirectory(std::string path, std::shared_ptr<ProgramHost> host)
-      : path_(std::move(path)), host_(std::move(host)) {}
+  // Programs start in `work_directory`. Both paths are absolute.
+  FunctionsDirectory(std::string path, std::string work_directory, std::shared_ptr<ProgramHost> host)
+      : path_(std::move(path)), work_directory_(std::move(work_directory)), host_(std::move(host)) {}
 
   // Loads the present contents. A function whose manifest and program are unchanged is the same object as
   // before, so that its workers and counters survive. Ignores hidden files.
@@ -50,6 +50,7 @@ class FunctionsDirectory {
   Registry::FunctionPtr Make(Manifest manifest) const;
 
   const std::string path_;
+  const std::string work_directory_;
   const std::shared_ptr<ProgramHost> host_;
   std::map<std::string, Loaded> loaded_;  // By file name.
   std::set<std::string> used_paths_;      // The manifests and programs of the last Load, also missing ones.

@@ -16,7 +16,7 @@ TEST(FunctionsDirectoryTest, LoadsALimitedNumberOfManifests) {
   const std::string directory = NewDirectory();
   for (size_t i = 0; i <= kManifestsMax; ++i)
     std::ofstream(absl::StrCat(directory, "/f", i, ".json")) << R"({"command": ["sh"]})";
-  const FunctionsDirectory::Contents contents = FunctionsDirectory(directory, nullptr).Load();
+  const FunctionsDirectory::Contents contents = FunctionsDirectory(directory, "/work", nullptr).Load();
   EXPECT_EQ(contents.functions.size(), kManifestsMax);
   ASSERT_EQ(contents.problems.size(), 1u);
   EXPECT_EQ(contents.problems[0].message, "there are more than 1000 manifests");

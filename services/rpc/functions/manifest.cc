@@ -5,7 +5,6 @@
 
 #include <cerrno>
 #include <cmath>
-#include <cstdlib>
 #include <cstring>
 #include <memory>
 #include <optional>
@@ -200,7 +199,7 @@ void ReadLimits(Reader* reader, Manifest* manifest) {
 }  // namespace
 
 absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string& file,
-                                       const std::string& directory) {
+                                       const std::string& work_directory) {
   const absl::StatusOr<Json> json = ParseJson(text, kManifestBytesMax);
   if (!json.ok()) return Invalid(json.status().message());
   if (!json->is_object()) return Invalid("a manifest must be a JSON object");
@@ -211,7 +210,7 @@ absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string
   Manifest manifest;
   manifest.spec.source = file;
   manifest.spec.name = std::string(absl::StripSuffix(file, ".json"));
-  manifest.program.directory = directory;
+  manifest.program.directory = work_directory;
   Reader reader(*json);
   ReadSpec(&reader, &manifest.spec);
   ReadMode(&reader, &manifest);
@@ -234,7 +233,8 @@ absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string
   };
   add_unless_given("PATH", kPath);
   add_unless_given("LANG", "C.UTF-8");
-  if (const char* home = std::getenv("HOME"); home != nullptr) add_unless_given("HOME", home);
+  // The server's own HOME may contain the manifests or the request store.
+  add_unless_given("HOME", work_directory);
   environment.push_back(absl::StrCat("LAMPPOST_FUNCTION=", manifest.spec.name));
   if (manifest.mode == Manifest::Mode::kProcess) environment.push_back("LAMPPOST_PROGRESS_FD=3");
   return manifest;

@@ -27,13 +27,14 @@ struct Manifest {
   Mode mode = Mode::kProcess;
   ResultFormat result = ResultFormat::kJson;
   std::shared_ptr<const ParamsSchema> params;
-  ProgramSpec program;  // The first word of the command is unresolved; see FindCommand.
+  ProgramSpec program;  // The paths in the command are unresolved; see FindCommand.
 };
 
-// Parses the manifest of the function that `file` names, without its ".json". INVALID_ARGUMENT
-// (MANIFEST_INVALID): the message describes the error and its position.
+// Parses the manifest of the function that `file` names, without its ".json". The program gets
+// `work_directory` as its working directory and its HOME. INVALID_ARGUMENT (MANIFEST_INVALID): the message
+// describes the error and its position.
 absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string& file,
-                                       const std::string& directory);
+                                       const std::string& work_directory);
 
 // Resolves a command. With a slash, it is relative to the directory; otherwise it is searched in the PATH of
 // programs. NOT_FOUND or FAILED_PRECONDITION (COMMAND_UNUSABLE): it does not exist or is not executable.

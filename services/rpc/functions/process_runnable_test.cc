@@ -229,7 +229,7 @@ TEST_F(ProcessRunnableTest, ExplainsWhyAProgramCannotStart) {
   program = Program("#!/bin/sh\n");
   chmod(program.command[0].c_str(), 0644);
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})), HasSubstr("Permission denied"));
-  program.directory = directory_ + "/gone";
+  program.directory = directory_ + "/gone/too";
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})), HasSubstr("cannot enter"));
   program = Program("#!/bin/sh\n");
   program.environment.push_back("LONG=" + std::string(100'000, 'x'));

@@ -79,6 +79,7 @@ void BecomeProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int e
   if (!PlaceDescriptors(fds, error_fd)) Fail(error_fd, LaunchStep::kDescriptors, errno);
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != parent) _exit(127);
+  mkdir(spec.directory.c_str(), 0700);  // An earlier program may have removed it.
   if (chdir(spec.directory.c_str()) != 0) Fail(kErrorFd, LaunchStep::kDirectory, errno);
   prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
   umask(022);

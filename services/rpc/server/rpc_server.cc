@@ -67,7 +67,6 @@ void LogOtherCall(const CallEvent& event) {
 // A missing directory is an error at the start, where it indicates a mistake on the command line. Later, the
 // list of functions reports it.
 absl::Status CheckFunctionsDirectory(const std::string& directory) {
-  if (directory.empty()) return absl::OkStatus();
   if (DIR* const opened = opendir(directory.c_str()); opened != nullptr) {
     closedir(opened);
     return absl::OkStatus();
@@ -75,6 +74,18 @@ absl::Status CheckFunctionsDirectory(const std::string& directory) {
   return MakeError(
       absl::StatusCode::kNotFound, reasons::kFunctionsDirUnusable,
       absl::StrCat("cannot read the functions directory ", directory, ": ", std::strerror(errno)));
+}
+
+std::string WorkDirectory(const Settings& settings) {
+  return absl::StrCat(settings.data_directory, "/work");
+}
+
+absl::Status PreparePrograms(const Settings& settings) {
+  if (settings.functions_directory.empty()) return absl::OkStatus();
+  if (absl::Status status = CheckFunctionsDirectory(settings.functions_directory); !status.ok())
+    return status;
+  return PrepareWorkDirectory(WorkDirectory(settings),
+                              {settings.functions_directory, settings.data_directory});
 }
 
 }  // namespace
@@ -88,8 +99,7 @@ absl::StatusOr<std::unique_ptr<RpcServer>> RpcServer::Start(const Settings& sett
   if (settings.metrics) {
     if (absl::Status status = ProbePort(*settings.metrics); !status.ok()) return status;
   }
-  if (absl::Status status = CheckFunctionsDirectory(settings.functions_directory); !status.ok())
-    return status;
+  if (absl::Status status = PreparePrograms(settings); !status.ok()) return status;
   std::unique_ptr<RpcServer> server(new RpcServer(settings, std::move(environment)));
   absl::Status status = server->OpenTls();
   if (status.ok()) status = server->Open(std::move(launcher));
@@ -138,6 +148,7 @@ absl::Status RpcServer::Open(Launcher launcher) {
 
   FunctionHostOptions host_options;
   host_options.functions_directory = settings_.functions_directory;
+  host_options.work_directory = WorkDirectory(settings_);
   host_options.counter_directory = settings_.counter_directory;
   host_options.on_fatal_error = [this](const absl::Status& status) { TakeHostFailure(status); };
   absl::StatusOr<std::unique_ptr<FunctionHost>> host = FunctionHost::Start(

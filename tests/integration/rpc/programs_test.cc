@@ -72,7 +72,7 @@ for line in sys.stdin:
     print(json.dumps({"request_id": call["request_id"], "result": call["params"]}), flush=True)
 )");
     functions_.Write("worker.json", absl::StrCat(R"({"name":"worker","description":"","mode":"worker",)",
-                                                 killable, R"("command":["python3","worker.py"]})"));
+                                                 killable, R"("command":["python3","./worker.py"]})"));
   }
 
   size_t MarkedProcesses() const {

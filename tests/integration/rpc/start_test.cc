@@ -65,6 +65,12 @@ TEST(Start, ReportsAnUnavailablePortDirectoryOrStore) {
   EXPECT_EQ(no_functions.exit_code, 1);
   EXPECT_THAT(no_functions.err, HasSubstr("FUNCTIONS_DIR_UNUSABLE"));
 
+  std::filesystem::create_directories(data + "/work");
+  const Finished same =
+      RunServer({"--port", free_port, "--data-dir", data, "--functions-dir", data + "/work"});
+  EXPECT_EQ(same.exit_code, 1);
+  EXPECT_THAT(same.err, HasSubstr("programs cannot start in"));
+
   const Finished no_etcd = RunServer({"--port", free_port, "--data-dir", data, "--request-store",
                                       absl::StrCat("etcd://127.0.0.1:", ReservePort().value())});
   EXPECT_EQ(no_etcd.exit_code, 1);
