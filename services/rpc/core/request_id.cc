@@ -6,6 +6,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "services/common/error.h"
@@ -75,6 +76,9 @@ absl::StatusOr<RequestId> ParseRequestId(absl::string_view text) {
     return InvalidId(absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,
                                   " printable ASCII characters without spaces"));
   }
+  // Programs name files after their id. Such an id would let a caller choose the directory.
+  if (text.front() == '/' || absl::StrContains(absl::StrCat("/", text, "/"), "/../"))
+    return InvalidId("a request id must not begin with / or have .. as a part of a path");
   if (!IsUuid(text)) return UuidForName(text);
   const std::string raw = absl::HexStringToBytes(absl::StrReplaceAll(text, {{"-", ""}}));
   RequestId::Bytes bytes;

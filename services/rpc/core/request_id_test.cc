@@ -33,6 +33,12 @@ TEST(RequestIdTest, DerivesAStableUuidFromAnyOtherText) {
   }
 }
 
+TEST(RequestIdTest, NamesNoFileOutsideOfADirectory) {
+  for (const char* text : {"/etc/job", "../job", "a/../../job", ".."})
+    EXPECT_EQ(ErrorReason(ParseRequestId(text).status()), "REQUEST_ID_INVALID") << text;
+  for (const char* text : {"deploy/v1", "v1..v2", "a/..b"}) EXPECT_TRUE(ParseRequestId(text).ok()) << text;
+}
+
 TEST(RequestIdTest, RejectsEmptyAndInvalidIds) {
   EXPECT_EQ(ErrorReason(ParseRequestId("").status()), "REQUEST_ID_MISSING");
   for (const std::string& text :
