@@ -77,7 +77,9 @@ std::string OutcomeMember(const Json& outcome) {
   if (outcome.contains("result"))
     return absl::StrCat(R"("result":)", CanonicalText(Normalised(outcome["result"])));
   const Json& error = outcome.contains("error") ? outcome["error"] : outcome["unknown"];
-  const Json shortened = {{"reason", error.value("reason", "")}, {"message", error.value("message", "")}};
+  Json shortened = {{"reason", error.value("reason", "")}, {"message", error.value("message", "")}};
+  if (error.contains("output")) shortened["output"] = error["output"];
+  if (error.contains("errorOutput")) shortened["error_output"] = error["errorOutput"];
   return absl::StrCat(R"("error":)", CanonicalText(shortened));
 }
 

@@ -168,6 +168,20 @@ class ConnectionTest(ServerTest):
         self.assertEqual(self.answers(connection)[0]["error"]["reason"], "REQUEST_UNREADABLE")
 
 
+class ProgramTest(ServerTest):
+    @classmethod
+    def flags(cls):
+        functions = cls.enterClassContext(temporary_folder())
+        command = ["sh", "-c", "echo no table; echo sorry >&2; exit 3"]
+        (functions / "migrate.json").write_text(json.dumps({"command": command}))
+        return [f"--functions-dir={functions}"]
+
+    def test_a_failure_has_both_output_streams(self):
+        for _ in "the run", "its replay":
+            error = self.ask(encode("m1", method="migrate"))["error"]
+            self.assertEqual((error["output"], error["error_output"]), ("no table\n", "sorry\n"))
+
+
 class AttemptsTest(ServerTest):
     def test_a_delay_counts_in_the_duration(self):
         self.server.json("fault", "rpc", "delay", "300ms", "--times", "1")
