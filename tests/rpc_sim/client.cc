@@ -135,6 +135,8 @@ void Client::Receive(const Response& response) {
   job.last_answer = response.status.ok() ? "an outcome" : ErrorReason(response.status);
   const bool known = ErrorReason(response.status) != "REQUEST_ID_UNKNOWN" && response.final == Final::kYes;
   if (IsFinal(response.status) && known) return Done(index);
+  // Without a retry, only the sweep can find a record that a late duplicate creates.
+  if (job.last_answer == "RUN_NOT_STARTED" && random_.Percent(30)) return Done(index);
   if (job.attempts.empty()) TryLater(index);
 }
 

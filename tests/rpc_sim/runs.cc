@@ -17,7 +17,9 @@ void Runs::Start(RunRequest request, RunSink* sink) {
     env_.oracle->NotStarted(*env_.incarnation, request);
     FunctionError error;
     error.reason = kNotStarted;
-    return After(random_.Below(30'000), [sink, run = request.run, error] { sink->Finished(run, error); });
+    const uint64_t delay_us =
+        random_.Below(random_.Percent(70) ? 30'000 : 1'000'000);  // May outlast a lease.
+    return After(delay_us, [sink, run = request.run, error] { sink->Finished(run, error); });
   }
   const uint64_t start = env_.oracle->Started(*env_.incarnation, function_.spec, request);
   const RunId run = request.run;
