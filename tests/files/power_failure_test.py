@@ -171,3 +171,11 @@ class FunctionTest(PowerFailureTest):
         self.fail_and_restart(server)
         server.cli(*call)
         self.assertEqual(len((counters / "runs").read_text().splitlines()), 1)
+
+    def test_a_large_outcome_survives_a_power_failure(self):
+        server = self.enterContext(FunctionServer(environment=self.disk.environment))
+        start(server)
+        call = {"request_id": "large", "method": "echo", "params": {"text": "x" * 100_000}}
+        first = server.post("lamppost.rpc.v1.FunctionService/Call", **call)
+        self.fail_and_restart(server)
+        self.assertEqual(server.post("lamppost.rpc.v1.FunctionService/Call", **call)["outcome"], first["outcome"])

@@ -52,8 +52,12 @@ void CheckText(absl::string_view text) {
   const absl::StatusOr<rpc::Record> record = rpc::DecodeRecord(text);
   FUZZ_CHECK(record.ok() || ErrorReason(record.status()) == "DATA_CORRUPT",
              "an unreadable record is not reported as DATA_CORRUPT");
+  rpc::DecodeHead(rpc::HeadOf(text)).IgnoreError();
   if (!record.ok()) return;
   const std::string encoded = rpc::Encode(*record);
+  const absl::StatusOr<rpc::Record> head = rpc::DecodeHead(rpc::HeadOf(encoded));
+  FUZZ_CHECK(head.ok() && head->state == record->state && head->first_seen_ms == record->first_seen_ms,
+             "the head of a record differs from the record");
   const absl::StatusOr<rpc::Record> again = rpc::DecodeRecord(encoded);
   FUZZ_CHECK(again.ok() && rpc::Encode(*again) == encoded, "a record changed after encoding and decoding");
   FUZZ_CHECK(again->state == record->state && again->method == record->method &&
@@ -112,7 +116,8 @@ std::vector<rpc::StoreOperation> Operations() {
           rpc::ScanRecords{kId, 100},
           rpc::ExpireRecords{kWallMs - 1, {{kId, 1}, {other, 2}}},
           rpc::FindOwner{"me"},
-          rpc::ReserveClock{1000}};
+          rpc::ReserveClock{1000},
+          rpc::CheckRoom{}};
 }
 
 void CheckAnswer(const rpc::StoreOperation& operation, const rpc::StoreAnswer& answer) {

@@ -121,6 +121,7 @@ void AddStoreSeeds(std::vector<Seed>* seeds) {
     pair->set_mod_revision(revision);
   };
   found(codec.RecordKey(kSeedId), "text", 8);
+  found("outcome", "rest", 8);
   found("id", "1", 1);
   seeds->push_back({"call_records", "etcd", Bytes({2}) + response.SerializeAsString()});
   response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_mod_revision(0);

@@ -64,6 +64,7 @@ namespace lamppost::rpc::sim {
   X(kUnsyncedKept, "operation kept, answer lost in a crash")           \
   X(kStoreFails, "commit fails")                                       \
   X(kOutage, "shared store down")                                      \
+  X(kNoRoom, "operation refused by a full store")                      \
   X(kPause, "pause")                                                   \
   X(kLeaseLost, "lease lost by a running server")                      \
   X(kWallJump, "wall clock jumps")                                     \

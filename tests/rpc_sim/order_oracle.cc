@@ -22,7 +22,8 @@ void OrderOracle::Called(CallerId caller, const Request& request) {
     }
   }
   const EngineLoad load = engine_.load();
-  if (engine_.registry()->Find(request.method) == nullptr || load.records >= load.records_max) {
+  if (engine_.registry()->Find(request.method) == nullptr || load.records >= load.records_max ||
+      !engine_.store_room().ok()) {
     call.state = Call::State::kExcused;
   }
   call.callers.insert(caller);

@@ -34,6 +34,7 @@ EngineOptions DrawEngine(Random* random) {
   options.owner_poll_max_ms = 80;
   options.store_retry_ms = 20;
   options.store_retry_max_ms = 200;
+  options.store_wait_ms = 400;
   options.place_kept_ms = random->Between(50, 600);
   options.sweeper.retention_ms = random->Between(1500, 6000);
   options.sweeper.page_interval_ms = 30;
@@ -84,6 +85,7 @@ Setup DrawSetup(uint64_t seed) {
     setup.cuts = Sometimes(&random, 6);
     setup.outages = Sometimes(&random, 2);
   }
+  setup.fillings = Sometimes(&random, 2);
   return setup;
 }
 

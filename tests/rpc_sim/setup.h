@@ -65,6 +65,7 @@ struct Setup {
   size_t wall_jumps = 0;
   size_t site_jumps = 0;  // The wall clocks of all servers and clients jump together by kSiteJumpMs.
   size_t cuts = 0;        // Between a server and the shared store.
+  size_t fillings = 0;    // How often a store runs full.
   size_t outages = 0;     // Of the shared store.
   size_t client_crashes = 0;
   size_t bursts = 0;

@@ -21,7 +21,8 @@ std::vector<RequestId> IdsOf(const StoreOperation& operation) {
 }
 
 const char* NameOf(const StoreOperation& operation) {
-  static constexpr const char* kNames[] = {"get", "create", "replace", "expire", "scan", "find", "reserve"};
+  static constexpr const char* kNames[] = {"get",  "create", "replace", "expire",
+                                           "scan", "find",   "reserve", "room"};
   return kNames[operation.index()];
 }
 
@@ -49,6 +50,17 @@ StoreAnswer Store::Unavailable(uint64_t number) {
 }
 
 StoreAnswer Store::Apply(size_t server, const NumberedOperation& operation) {
+  if (IsRead(operation.operation) || env_.scheduler->now_ms() >= full_until_ms_)
+    return ApplyToTable(server, operation);
+  env_.journal->Strike(Fault::kNoRoom);
+  if (random_.Percent(10)) ApplyToTable(server, operation);
+  StoreAnswer answer;
+  answer.number = operation.number;
+  answer.status = StoreIsFull("the store is full");
+  return answer;
+}
+
+StoreAnswer Store::ApplyToTable(size_t server, const NumberedOperation& operation) {
   static constexpr const char* kVerdicts[] = {"done", "conflict", "expired"};
   std::vector<RequestId> present = IdsOf(operation.operation);
   std::erase_if(present, [&](const RequestId& id) { return table_.records().count(id) == 0; });

@@ -51,6 +51,8 @@ class Store {
   virtual std::string Renew(size_t server) = 0;
   virtual bool IsAlive(const std::string& owner) = 0;
 
+  // Lets the store refuse all operations but reads. As in etcd, some of them take effect nevertheless.
+  void Fill(uint64_t for_ms) { full_until_ms_ = env_.scheduler->now_ms() + for_ms; }
   // Ends the faults of this store.
   void Heal() { healed_ = true; }
   const RecordTable& table() const { return table_; }
@@ -68,7 +70,10 @@ class Store {
   std::map<size_t, uint64_t> clock_limits_;  // By server.
 
  private:
+  StoreAnswer ApplyToTable(size_t server, const NumberedOperation& operation);
+
   RecordTable table_;
+  uint64_t full_until_ms_ = 0;
 };
 
 // A store on the server's own disk. Operations are committed in groups and are durable when the commit ends.

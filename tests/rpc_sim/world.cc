@@ -121,6 +121,10 @@ void World::PlanFaults() {
   AtRandomTimes(setup_.swaps, [any] { any().SwapFunctions(); });
   AtRandomTimes(setup_.client_crashes,
                 [this] { clients_[random_.Below(clients_.size())]->Crash(random_.Between(1, 600)); });
+  AtRandomTimes(setup_.fillings, [this] {
+    Store& store = *stores_[random_.Below(stores_.size())];
+    store.Fill(random_.Between(50, 1500));
+  });
   if (shared_store_ == nullptr) return;
   AtRandomTimes(setup_.cuts, [this] {
     journal_.Strike(Fault::kCut);

@@ -58,6 +58,16 @@ inline absl::Status OutcomeLost() {
       "the function has run, but its record was removed in the meantime, so its outcome cannot be stored");
 }
 
+// The function may have run. `refusal` is the error for a call that has not.
+inline absl::Status OutcomeNotStored(const absl::Status& refusal) {
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kStorageFailed,
+      absl::StrCat("the function may have run, so retry only with the same request id; its "
+                   "outcome is not available, because ",
+                   refusal.message()),
+      kRefusalRetryDelayMs);
+}
+
 // Only for the call log, since no caller is left to receive it.
 inline absl::Status AllCallersLeft() {
   return MakeError(absl::StatusCode::kCancelled, reasons::kCancelled,

@@ -109,7 +109,7 @@ absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
 absl::Status Engine::CheckNewCall(const CallInput& input, const Function* function) const {
   if (function == nullptr) return registry_->UnknownError(input.method);
   if (absl::Status status = function->params->Check(input.params); !status.ok()) return status;
-  return sweeper_.CheckRoom(input.id);
+  return store_room_.ok() ? sweeper_.CheckRoom(input.id) : store_room_;
 }
 
 void Engine::Join(Request* request, CallerId caller) {
@@ -204,13 +204,13 @@ void Engine::Tick(const Times& now) {
   }
   GrantSlots(now);
   Sweep(now);
-  if (store_fails_ && now.steady_ms >= store_probe_at_ms_ && !reserving_ && !killing_) Reserve(0);
+  ProbeStore(now);
 }
 
 uint64_t Engine::NextTickMs() const {
   uint64_t next_ms = std::numeric_limits<uint64_t>::max();
   if (!store_fails_ && !killing_) next_ms = sweeper_.NextPageMs();
-  if (store_fails_ && !reserving_ && !killing_) next_ms = std::min(next_ms, store_probe_at_ms_);
+  if (NeedsProbe()) next_ms = std::min(next_ms, store_probe_at_ms_);
   if (!timers_.empty()) next_ms = std::min(next_ms, timers_.begin()->first);
   return next_ms;
 }

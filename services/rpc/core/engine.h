@@ -58,6 +58,7 @@ struct EngineOptions {
   uint64_t owner_poll_max_ms = 500;                // and the longest interval.
   uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
   uint64_t store_retry_max_ms = 2000;
+  uint64_t store_wait_ms = 5000;  // After errors for this long, callers get an error.
   // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
   uint64_t place_kept_ms = 3000;
   SweeperOptions sweeper;
@@ -82,11 +83,12 @@ class Engine {
   //   RESOURCE_EXHAUSTED   FUNCTION_BUSY, OVERLOADED, REQUEST_STORE_FULL: nothing has run
   //   UNAVAILABLE          SHUTTING_DOWN, REQUEST_STORE_UNAVAILABLE: nothing has run;
   //                        RUN_NOT_STARTED: nothing has run, and the record is durably deleted;
-  //                        RUN_INTERRUPTED: by KillAll; the function is idempotent, a retry runs it again
+  //                        RUN_INTERRUPTED: by KillAll; the function is idempotent, a retry runs it again;
+  //                        STORAGE_FAILED: the function may have run, but the store fails or is full
   //   DATA_LOSS            DATA_CORRUPT: the record is unreadable
   void Call(CallerId caller, CallInput input, const Times& now);
   // Returns the state of a request id in one LookReply. Errors: NOT_FOUND (REQUEST_ID_UNKNOWN), and as above
-  // REQUEST_ID_EXPIRED, REQUEST_STORE_UNAVAILABLE, DATA_CORRUPT.
+  // REQUEST_ID_EXPIRED, REQUEST_STORE_UNAVAILABLE, REQUEST_STORE_FULL, DATA_CORRUPT.
   void Look(CallerId caller, const RequestId& id, const Times& now);
   // The caller has disconnected and gets no reply. A queued call without callers does not start. It keeps its
   // place for place_kept_ms, and the calls behind it wait.
@@ -127,6 +129,8 @@ class Engine {
   size_t Waiting(absl::string_view function) const;
 
   const std::string& request_store_id() const { return options_.request_store_id; }
+  // The store's error while it is full, and otherwise OK.
+  const absl::Status& store_room() const { return store_room_; }
   const EngineCounts& counts() const { return counts_; }
   const CallLog& call_log() const { return call_log_; }
   EngineLoad load() const;
@@ -137,7 +141,7 @@ class Engine {
   struct Request;
   // The purpose of a store operation in progress.
   struct Pending {
-    enum class Purpose { kRequest, kLook, kSweep, kUnfinished, kReserve, kUntracked };
+    enum class Purpose { kRequest, kLook, kSweep, kUnfinished, kReserve, kCheckRoom, kUntracked };
 
     Purpose purpose = Purpose::kRequest;
     RequestId id;              // For kRequest, kLook and kUnfinished.
@@ -186,8 +190,16 @@ class Engine {
   void ReplyStored(Request* request);
   void RejectDamaged(Request* request, const absl::Status& status, const Times& now);
   bool ObserveRecord(const StoreAnswer& answer);
-  void NoteStoreHealth(const absl::Status& status, const Times& now);
+  bool NeedsCounters() const;
   void ReserveIfLow();
+
+  // A store that fails or is full (engine_outages.cc).
+  void NoteStoreHealth(const absl::Status& status, const Times& now);
+  absl::Status StoreRefusal() const;
+  bool NeedsProbe() const;
+  void ProbeStore(const Times& now);
+  void LimitWaitForStore(Request* request, const Times& now);
+  void RejectWaiting(std::string function, const absl::Status& status, const Times& now);
 
   // Look, and expiry of old records (engine_lookups.cc).
   void SubmitLook(StoreOperation operation, Pending pending);
@@ -236,8 +248,10 @@ class Engine {
   RunId next_run_ = 1;
   uint64_t wanted_clock_limit_ = 0;  // The requested clock limit; 0: the default.
   bool reserving_ = false;
-  bool store_fails_ = false;        // According to the store's latest answer.
-  uint64_t store_probe_at_ms_ = 0;  // While the store fails: when to try again.
+  bool store_fails_ = false;  // According to the store's latest answer.
+  absl::Status store_room_;
+  bool checking_room_ = false;
+  uint64_t store_probe_at_ms_ = 0;  // While the store fails or is full: when to try again.
   bool draining_ = false;
   bool killing_ = false;
   EngineOutput output_;

@@ -82,7 +82,7 @@ void Engine::LookAnswered(Pending pending, const StoreAnswer& answer, const Time
   if (stored) counts_.Ended(pending.record.method, pending.record.outcome);
   if (pending.caller == 0) return;
   if (absl::IsDataLoss(answer.status)) return ReplyToLook(pending.caller, answer.status);
-  if (!answer.status.ok()) return ReplyToLook(pending.caller, StoreUnavailable());
+  if (!answer.status.ok()) return ReplyToLook(pending.caller, StoreRefusal());
   if (pending.revision != 0 && pending.record.state == Record::State::kRunning) {
     return LookAtOwner(std::move(pending), answer);
   }

@@ -50,7 +50,9 @@ struct Engine::Request {
   uint64_t poll_ms = 0;                          // kRunningElsewhere: the latest interval.
   std::optional<StoreOperation> next_operation;  // Submitted at timer_ms: a retry or a poll.
   uint64_t backoff_ms = 0;
-  uint64_t timer_ms = 0;  // Its entry in timers_; 0: none.
+  std::optional<uint64_t> failing_since_ms;  // The first error of the operation.
+  absl::Status refusal;                      // Set once callers have been told that nothing has run.
+  uint64_t timer_ms = 0;                     // Its entry in timers_; 0: none.
 
   Record record;                      // As stored, or as being stored.
   uint64_t revision = 0;              // Of the stored record; 0: there is none.

@@ -69,6 +69,11 @@ void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
     ReleaseSlot(request);
     return request->has_taken_over ? Reject(request, ShuttingDown()) : ReturnId(request, ShuttingDown());
   }
+  if (!request->refusal.ok() && request->callers.empty() && !request->has_taken_over) {
+    // Its callers have learned that nothing has run, possibly hours ago.
+    ReleaseSlot(request);
+    return ReturnId(request, request->refusal);
+  }
   request->phase = Request::Phase::kRunning;
   request->started_ms = now.steady_ms;
   request->report = RunReport();

@@ -54,6 +54,8 @@ void Engine::RetryLater(Request* request, StoreOperation operation, const Times&
       std::clamp(request->backoff_ms * 2, options_.store_retry_ms, options_.store_retry_max_ms);
   request->next_operation = std::move(operation);
   SetTimer(request, now.steady_ms + request->backoff_ms);
+  LimitWaitForStore(request, now);
+  GrantSlots(now);
 }
 
 void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
@@ -72,12 +74,16 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
         request->recording_has_failed = true;
       }
       if (!answer.status.ok()) return RetryLater(request, std::move(pending.operation), now);
-      if (!ObserveRecord(answer)) return SubmitFor(request, std::move(pending.operation));
+      if (!ObserveRecord(answer)) {
+        if (!store_room_.ok()) return RetryLater(request, std::move(pending.operation), now);
+        return SubmitFor(request, std::move(pending.operation));
+      }
       RequestAnswered(request, answer, now);
       return GrantSlots(now);
     }
     case Pending::Purpose::kLook:
       if (pending.caller != 0 && !ObserveRecord(answer)) {
+        if (!store_room_.ok()) return ReplyToLook(pending.caller, store_room_);
         pending.revision = 0;
         GetRecord again{pending.id};
         return SubmitLook(std::move(again), std::move(pending));
@@ -90,6 +96,10 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
     case Pending::Purpose::kReserve:
       reserving_ = false;
       if (answer.status.ok()) clock_->Reserve(pending.clock_limit);
+      return;
+    case Pending::Purpose::kCheckRoom:
+      checking_room_ = false;
+      if (answer.status.ok()) store_room_ = absl::OkStatus();
       return;
     case Pending::Purpose::kUntracked:
       return;
@@ -116,11 +126,6 @@ bool Engine::ObserveRecord(const StoreAnswer& answer) {
   return false;
 }
 
-void Engine::NoteStoreHealth(const absl::Status& status, const Times& now) {
-  store_fails_ = !status.ok() && !absl::IsDataLoss(status);
-  if (store_fails_) store_probe_at_ms_ = now.steady_ms + options_.store_retry_ms;
-}
-
 void Engine::Reserve(uint64_t counter) {
   const uint64_t limit = std::max(clock_->now(), counter) + LamportClock::kBlock;
   if (reserving_) {
@@ -136,15 +141,20 @@ void Engine::Reserve(uint64_t counter) {
   Submit(std::move(operation), std::move(pending));
 }
 
+bool Engine::NeedsCounters() const {
+  return clock_->RunsLow() || wanted_clock_limit_ > clock_->limit();
+}
+
 void Engine::ReserveIfLow() {
-  if (reserving_ || store_fails_ || killing_) return;
-  if (clock_->RunsLow() || wanted_clock_limit_ > clock_->limit()) Reserve(0);
+  if (reserving_ || store_fails_ || !store_room_.ok() || killing_) return;
+  if (NeedsCounters()) Reserve(0);
 }
 
 void Engine::RequestAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
   LAMPPOST_CHECK(request->phase != Request::Phase::kWaiting && request->phase != Request::Phase::kRunning,
                  "a waiting or running request has no store operation");
   request->backoff_ms = 0;
+  request->failing_since_ms.reset();
   if (request->phase == Request::Phase::kRecording) return RecordingAnswered(request, answer, now);
   if (request->phase == Request::Phase::kStoring) return StoringAnswered(request, answer, now);
   if (request->phase == Request::Phase::kReturning) return ReturningAnswered(request, answer, now);
@@ -200,12 +210,13 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
 // and still is.
 //
 // | owner | may be repeated | next step                                                          |
-// | alive | either          | read the record again later                                        |
+// | alive | either          | read the record again later, unless the store is full              |
 // | dead  | no              | store the outcome "unknown"                                        |
 // | dead  | yes             | take the record over and run the function, if a new call could run |
 void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
   if (is_alive) {
     Dequeue(request);
+    if (!store_room_.ok()) return Reject(request, OutcomeNotStored(store_room_));
     call_log_.Started(request->log_number);
     request->poll_ms = std::clamp(request->poll_ms * 2, options_.owner_poll_ms, options_.owner_poll_max_ms);
     request->next_operation = GetRecord{request->id()};

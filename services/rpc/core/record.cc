@@ -14,6 +14,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "absl/strings/strip.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -25,6 +26,8 @@ namespace {
 
 // Far larger than any outcome.
 constexpr size_t kRecordBytesMax = size_t{64} << 20;
+// Ends the head of a record that has an outcome.
+constexpr char kHeadEnd[] = ",\n";
 
 // [counter, node id, incarnation]. The incarnation is text, because it exceeds the exact integers of many
 // JSON parsers.
@@ -129,7 +132,9 @@ Outcome ReadOutcome(const Json& json, Reader* reader) {
   return outcome;
 }
 
-Record ReadRecord(const Json& json, Reader* reader) {
+enum class Extent { kHead, kWhole };
+
+Record ReadRecord(const Json& json, Extent extent, Reader* reader) {
   Record record;
   if (!reader->Expect(json.is_object())) return record;
   const std::string state = reader->Text(json, "state");
@@ -148,11 +153,25 @@ Record ReadRecord(const Json& json, Reader* reader) {
     record.repeat = Repeat::kIdempotent;
   }
   record.started = reader->Time(json, "started");
-  if (record.state == Record::State::kDone) {
+  if (record.state == Record::State::kDone && extent == Extent::kWhole) {
     if (const Json* const outcome = reader->Find(json, "outcome"))
       record.outcome = ReadOutcome(*outcome, reader);
   }
   return record;
+}
+
+absl::StatusOr<Record> Decode(absl::string_view text, Extent extent) {
+  Reader reader;
+  const absl::StatusOr<Json> json = ParseJson(text, kRecordBytesMax);
+  Record record;
+  if (json.ok()) record = ReadRecord(*json, extent, &reader);
+  if (json.ok() && reader.ok()) return record;
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                   "a stored request record cannot be read");
+}
+
+std::string Dump(const Json& json) {
+  return json.dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
 auto Members(const Outcome& o) {
@@ -188,18 +207,19 @@ std::string Encode(const Record& record) {
   json["run"] = record.run;
   if (record.repeat == Repeat::kIdempotent) json["idempotent"] = true;
   json["started"] = ToJson(record.started);
-  if (record.state == Record::State::kDone) json["outcome"] = ToJson(record.outcome);
-  return json.dump(-1, ' ', false, Json::error_handler_t::replace);
+  std::string text = Dump(json);
+  if (record.state != Record::State::kDone) return text;
+  text.pop_back();  // The closing brace.
+  return absl::StrCat(text, kHeadEnd, "\"outcome\":", Dump(ToJson(record.outcome)), "}");
 }
 
 absl::StatusOr<Record> DecodeRecord(absl::string_view text) {
-  Reader reader;
-  const absl::StatusOr<Json> json = ParseJson(text, kRecordBytesMax);
-  Record record;
-  if (json.ok()) record = ReadRecord(*json, &reader);
-  if (json.ok() && reader.ok()) return record;
-  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   "a stored request record cannot be read");
+  return Decode(text, Extent::kWhole);
+}
+
+absl::StatusOr<Record> DecodeHead(absl::string_view head) {
+  if (absl::ConsumeSuffix(&head, kHeadEnd)) return Decode(absl::StrCat(head, "}"), Extent::kHead);
+  return Decode(head, Extent::kHead);
 }
 
 }  // namespace lamppost::rpc

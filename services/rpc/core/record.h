@@ -49,10 +49,12 @@ struct Record {
 // Returns the SHA-256 of method and params in hexadecimal. `params` is a CanonicalText.
 std::string Fingerprint(absl::string_view method, absl::string_view params);
 
-// Encodes as JSON, so that people can read the store.
+// Encodes as JSON, so that people can read the store. The outcome is on a second line.
 std::string Encode(const Record& record);
 // DATA_LOSS (DATA_CORRUPT) unless the text comes from Encode.
 absl::StatusOr<Record> DecodeRecord(absl::string_view text);
+// As DecodeRecord, but needs only HeadOf(text), and leaves the outcome empty.
+absl::StatusOr<Record> DecodeHead(absl::string_view head);
 
 }  // namespace lamppost::rpc
 

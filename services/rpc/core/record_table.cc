@@ -70,7 +70,8 @@ void RecordTable::Do(const ExpireRecords& expiration, StoreAnswer*) {
 void RecordTable::Do(const ScanRecords& scan, StoreAnswer* answer) {
   auto next = scan.after ? records_.upper_bound(*scan.after) : records_.begin();
   for (; next != records_.end() && answer->records.size() < scan.records_max; ++next) {
-    answer->records.push_back(next->second);
+    const StoredRecord& stored = next->second;
+    answer->records.push_back({stored.id, std::string(HeadOf(stored.value)), stored.revision});
   }
 }
 

@@ -40,6 +40,7 @@ class RecordTable {
   void Do(const ScanRecords& scan, StoreAnswer* answer);
   void Do(const FindOwner& find, StoreAnswer* answer);
   void Do(const ReserveClock& reserve, StoreAnswer* answer);
+  void Do(const CheckRoom&, StoreAnswer*) {}
 
   std::map<RequestId, StoredRecord> records_;
   std::set<std::string> owners_;

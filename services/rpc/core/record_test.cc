@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
+#include "services/rpc/core/request_store.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -57,6 +58,17 @@ TEST(RecordTest, RoundTripsErrorsAndUnknownOutcomes) {
   record.outcome.kind = Outcome::Kind::kUnknown;
   record.outcome.error = {"SERVER_CRASHED", "gone", {}, {}, ""};
   EXPECT_TRUE(DecodeRecord(Encode(record))->outcome == record.outcome);
+}
+
+TEST(RecordTest, TheHeadHasEverythingButTheOutcome) {
+  Record record = FinishedRecord();
+  const std::string head(HeadOf(Encode(record)));
+  const absl::StatusOr<Record> decoded = DecodeHead(head);
+  ASSERT_TRUE(decoded.ok()) << decoded.status();
+  EXPECT_EQ(decoded->state, Record::State::kDone);
+  EXPECT_EQ(decoded->first_seen_ms, record.first_seen_ms);
+  record.outcome.result = std::string(100'000, '\n');
+  EXPECT_EQ(HeadOf(Encode(record)), head);
 }
 
 TEST(RecordTest, OmitsTheDetailsOfAnExpiredRecord) {

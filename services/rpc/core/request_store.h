@@ -17,6 +17,9 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/request_id.h"
 
 namespace lamppost::rpc {
@@ -27,6 +30,13 @@ inline constexpr size_t kShownFormatBytesMax = 40;
 // Whether stored bytes can be a RequestStore::id.
 inline bool IsStoreId(const std::string& text) {
   return !text.empty() && text.find_first_not_of("0123456789abcdef") == std::string::npos;
+}
+
+// Returns the first line of a record's value, including its line feed. A store keeps this head apart from the
+// rest, so that the work of a scan does not depend on the size of the values.
+inline absl::string_view HeadOf(absl::string_view value) {
+  const size_t end = value.find('\n');
+  return end == absl::string_view::npos ? value : value.substr(0, end + 1);
 }
 
 // A record with its revision, a number above 0 that rises with every change of any record in the store.
@@ -63,8 +73,8 @@ struct ExpireRecords {
   std::vector<std::pair<RequestId, uint64_t>> records;  // At most kExpireRecordsMax.
 };
 
-// Returns records ordered by id, starting after `after`. kDone with `records`; fewer than records_max only at
-// the end.
+// Returns records ordered by id, starting after `after`. kDone with `records`, whose values are only the
+// heads; fewer than records_max only at the end.
 struct ScanRecords {
   std::optional<RequestId> after;
   size_t records_max = 100;
@@ -80,8 +90,17 @@ struct ReserveClock {
   uint64_t limit = 0;
 };
 
-using StoreOperation =
-    std::variant<GetRecord, CreateRecord, ReplaceRecord, ExpireRecords, ScanRecords, FindOwner, ReserveClock>;
+// Changes nothing. kDone if the store has room for new records, otherwise StoreIsFull.
+struct CheckRoom {};
+
+using StoreOperation = std::variant<GetRecord, CreateRecord, ReplaceRecord, ExpireRecords, ScanRecords,
+                                    FindOwner, ReserveClock, CheckRoom>;
+
+// Whether the operation works without any room in the store.
+inline bool IsRead(const StoreOperation& operation) {
+  return std::holds_alternative<GetRecord>(operation) || std::holds_alternative<ScanRecords>(operation) ||
+         std::holds_alternative<FindOwner>(operation);
+}
 
 inline constexpr size_t kExpireRecordsMax = 100;
 
@@ -90,13 +109,20 @@ struct NumberedOperation {
   StoreOperation operation;
 };
 
+// The error of a store without room. The message names the cause and the cure.
+inline absl::Status StoreIsFull(absl::string_view message) {
+  constexpr int64_t kRetryDelayMs = 1000;
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kRequestStoreFull, message,
+                            kRetryDelayMs);
+}
+
 struct StoreAnswer {
   enum class Verdict { kDone, kConflict, kExpired };
 
   uint64_t number = 0;  // Of the operation.
   // UNAVAILABLE (REQUEST_STORE_UNAVAILABLE): a temporary error; the operation may or may not have taken
-  // effect. DATA_LOSS (DATA_CORRUPT): the record is damaged, and nothing was changed. Anything else: the
-  // store is unusable.
+  // effect. RESOURCE_EXHAUSTED (StoreIsFull): the same, but reads may still work. DATA_LOSS (DATA_CORRUPT):
+  // the record is damaged, and nothing was changed. Anything else: the store is unusable.
   absl::Status status;
   Verdict verdict = Verdict::kDone;
   uint64_t revision = 0;

@@ -89,7 +89,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
   for (const StoredRecord& stored : records) {
     newest_revision_ = std::max(newest_revision_, stored.revision);
     const auto minted_ms = stored.id.minted_ms();
-    const absl::StatusOr<Record> record = DecodeRecord(stored.value);
+    const absl::StatusOr<Record> record = DecodeHead(stored.value);
     if (record.ok() && record->state == Record::State::kExpired) {
       ++this_round_.marks;
       continue;

@@ -1,4 +1,5 @@
-// Expires old requests: scans the store repeatedly, page by page, and decides what to delete.
+// Expires old requests: scans the store repeatedly, page by page, and decides what to delete. It sees only
+// the heads of the records, so its work does not depend on the size of their outcomes.
 //
 // Records age by the wall clock, which may be wrong. So a record written since the sweeper's start only
 // counts as old if it has also been unchanged for `retention_ms` on the steady clock, which the sweeper knows

@@ -306,7 +306,9 @@ void Driver::Apply(EndedRun ended, const Times& now) {
 
 void Driver::Apply(StoreAnswer answer, const Times& now) {
   const bool unavailable = absl::IsUnavailable(answer.status);
-  if (!answer.status.ok() && !unavailable && !absl::IsDataLoss(answer.status)) return Fail(answer.status);
+  const bool is_usable = answer.status.ok() || unavailable || absl::IsResourceExhausted(answer.status) ||
+                         absl::IsDataLoss(answer.status);
+  if (!is_usable) return Fail(answer.status);
   watch_->Answered(answer.number, unavailable ? AnswerKind::kUnavailable : AnswerKind::kGood, now.steady_ms);
   engine_->StoreAnswered(std::move(answer), now);
 }
@@ -373,15 +375,20 @@ void Driver::Reply(const EngineOutput::Reply& reply) {
 
 void Driver::WatchStore(const Times& now) {
   if (watch_->TakeProbe(kProbeNumbers | next_probe_, now.steady_ms)) {
-    store_->Submit({{kProbeNumbers | next_probe_, FindOwner{store_->owner()}}});
+    store_->Submit({{kProbeNumbers | next_probe_, rpc::CheckRoom{}}});
     ++next_probe_;
   }
-  const StoreState state = watch_->StateAt(now.steady_ms);
+  StoreState state = watch_->StateAt(now.steady_ms);
+  if (state == StoreState::kAvailable && !engine_->store_room().ok()) state = StoreState::kFull;
   if (state == store_state_) return;
   store_state_ = state;
-  const bool available = state == StoreState::kAvailable;
-  Log(available ? LogLevel::kInfo : LogLevel::kError,
-      available ? "the request store responds again" : "the request store cannot be reached");
+  if (state == StoreState::kAvailable) {
+    Log(LogLevel::kInfo, "the request store responds again");
+  } else if (state == StoreState::kFull) {
+    Log(LogLevel::kError, Describe(state), {{"error", engine_->store_room().message()}});
+  } else {
+    Log(LogLevel::kError, Describe(state));
+  }
   if (options_.on_store_state) options_.on_store_state(state);
 }
 

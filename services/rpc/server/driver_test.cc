@@ -277,6 +277,14 @@ TEST_F(DriverTest, ReportsStoreOutagesAndRecovery) {
   EXPECT_TRUE(Call(RandomId(1), "echo").waiter->Await().ok());
 }
 
+TEST_F(DriverTest, ReportsAFullStoreWithoutAnyCall) {
+  Start();
+  store_.FailWith(StoreIsFull("no room"));
+  EXPECT_TRUE(AwaitStoreState(StoreState::kFull));
+  store_.FailWith(absl::OkStatus());
+  EXPECT_TRUE(AwaitStoreState(StoreState::kAvailable));
+}
+
 TEST_F(DriverTest, ReportsAnUnresponsiveStoreAsUnavailable) {
   Start();
   store_.Hold();

@@ -97,7 +97,7 @@ void AddLoad(const EngineLoad& load, MetricFamilies* families) {
 }
 
 void AddServer(const RpcServerFacts& server, MetricFamilies* families) {
-  AddNumber(families, "lamppost_rpc_store_up", "1 if the request store responds.",
+  AddNumber(families, "lamppost_rpc_store_up", "1 if the request store responds and has room.",
             server.store_is_up ? 1 : 0);
   AddNumber(families, "lamppost_rpc_calls", "Calls of Call and CallStream in progress.", server.calls);
   AddNumber(families, "lamppost_rpc_calls_max", "Limit of concurrent calls of Call and CallStream.",

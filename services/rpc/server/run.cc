@@ -43,8 +43,7 @@ int Serve(const Settings& settings, Launcher launcher, SignalWaiter* signals) {
     signals->Wake();
   };
   environment.on_alive = [&notices, &readiness](StoreState store, uint64_t now_ms) {
-    const bool available = store == StoreState::kAvailable;
-    notices.Alive(readiness, now_ms, available ? "serving" : "the request store cannot be reached");
+    notices.Alive(readiness, now_ms, Describe(store));
   };
   absl::StatusOr<std::unique_ptr<RpcServer>> server =
       RpcServer::Start(settings, std::move(launcher), std::move(environment));

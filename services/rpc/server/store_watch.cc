@@ -4,6 +4,11 @@
 
 namespace lamppost::rpc {
 
+const char* Describe(StoreState state) {
+  if (state == StoreState::kAvailable) return "serving";
+  return state == StoreState::kFull ? "the request store is full" : "the request store cannot be reached";
+}
+
 void StoreWatch::Submitted(size_t operations, uint64_t now_ms) {
   in_progress_ += operations;
   if (!doubtful_since_ms_) doubtful_since_ms_ = now_ms;

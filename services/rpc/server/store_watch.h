@@ -8,10 +8,14 @@
 
 namespace lamppost::rpc {
 
-enum class StoreState { kAvailable, kUnavailable };
+enum class StoreState { kAvailable, kUnavailable, kFull };
 enum class AnswerKind { kGood, kUnavailable };
 
-// Pure; not thread-safe. Times are milliseconds of a monotonic clock.
+// Returns a sentence about a store that is not available, and otherwise "serving".
+const char* Describe(StoreState state);
+
+// Never reports kFull, which the engine knows. Pure; not thread-safe. Times are milliseconds of a monotonic
+// clock.
 class StoreWatch {
  public:
   // The store counts as unavailable after errors or missing answers for this long.

@@ -13,6 +13,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/synchronization/notification.h"
@@ -23,13 +24,12 @@
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/rpc/core/request_store.h"
 #include "third_party/compat/grpc.h"
 
 namespace lamppost::rpc {
 namespace {
 
-// A page of the largest records that etcd accepts by default.
-constexpr int kResponseBytesMax = 160 << 20;
 // etcd closes connections that are pinged more often than every 5 s.
 constexpr int kKeepaliveTimeMs = 10'000;
 constexpr int kKeepaliveTimeoutMs = 3000;
@@ -40,7 +40,6 @@ constexpr int64_t kEtcdRetryDelayMs = 500;
 
 std::shared_ptr<grpc::Channel> MakeChannel(const Address& address) {
   grpc::ChannelArguments arguments;
-  arguments.SetMaxReceiveMessageSize(kResponseBytesMax);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveTimeMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveTimeoutMs);
   arguments.SetInt(kGrpcArgPingTimeoutMs, kKeepaliveTimeoutMs);
@@ -78,6 +77,13 @@ absl::Status EtcdChannels::CheckResult(size_t index, const grpc::Status& status)
   if (IsRefusal(status.error_code())) {
     return MakeError(static_cast<absl::StatusCode>(status.error_code()), reasons::kRequestStoreRefused,
                      message);
+  }
+  // etcd has the same code for too many requests.
+  if (status.error_code() == grpc::StatusCode::RESOURCE_EXHAUSTED &&
+      absl::StrContains(status.error_message(), "database space exceeded")) {
+    return StoreIsFull(
+        absl::StrCat("etcd at ", endpoints_[index].address,
+                     " has reached its quota; compact and defragment it, and disarm its alarm"));
   }
   // Has no effect if another call has already switched to another endpoint.
   size_t expected = index;

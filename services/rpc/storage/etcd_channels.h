@@ -41,7 +41,7 @@ class EtcdChannels {
   const Endpoint& endpoint(size_t index) const { return endpoints_[index]; }
   // Evaluates the result of a call to this endpoint. After a temporary error, further calls go to the next
   // endpoint, and the result is UNAVAILABLE (REQUEST_STORE_UNAVAILABLE, with a retry delay): the call may or
-  // may not have taken effect. If etcd has rejected the call: REQUEST_STORE_REFUSED.
+  // may not have taken effect. If etcd has rejected the call: REQUEST_STORE_REFUSED, or StoreIsFull.
   absl::Status CheckResult(size_t index, const grpc::Status& status);
 
   // Makes a synchronous call to the present endpoint. Errors as above.

@@ -101,10 +101,11 @@ const mvccpb::KeyValue* Found(const TxnResponse& response, int index) {
 // Implements EtcdCodec::Encode for each kind of operation.
 class Encoder {
  public:
-  Encoder(const std::string& records_prefix, const std::string& owners_prefix,
-          const std::string& expiry_bounds_prefix, const std::string& clock_key,
-          const std::string& reservations_key)
+  Encoder(const std::string& records_prefix, const std::string& outcomes_prefix,
+          const std::string& owners_prefix, const std::string& expiry_bounds_prefix,
+          const std::string& clock_key, const std::string& reservations_key)
       : records_prefix_(records_prefix),
+        outcomes_prefix_(outcomes_prefix),
         owners_prefix_(owners_prefix),
         expiry_bounds_prefix_(expiry_bounds_prefix),
         clock_key_(clock_key),
@@ -113,8 +114,8 @@ class Encoder {
   TxnRequest operator()(const GetRecord& get) const {
     TxnRequest request;
     IsNotExpired(get.id, &request);
-    Read(RecordKey(get.id), request.add_success());
-    Read(RecordKey(get.id), request.add_failure());
+    ReadRecord(get.id, request.mutable_success());
+    ReadRecord(get.id, request.mutable_failure());
     return request;
   }
 
@@ -122,16 +123,16 @@ class Encoder {
     TxnRequest request;
     IsMissing(RecordKey(create.id), request.add_compare());
     IsNotExpired(create.id, &request);
-    Write(RecordKey(create.id), create.value, request.add_success());
-    Read(RecordKey(create.id), request.add_failure());
+    WriteRecord(create.id, create.value, request.mutable_success());
+    ReadRecord(create.id, request.mutable_failure());
     return request;
   }
 
   TxnRequest operator()(const ReplaceRecord& replace) const {
     TxnRequest request;
     HasRevision(RecordKey(replace.id), replace.revision, request.add_compare());
-    Write(RecordKey(replace.id), replace.value, request.add_success());
-    Read(RecordKey(replace.id), request.add_failure());
+    WriteRecord(replace.id, replace.value, request.mutable_success());
+    ReadRecord(replace.id, request.mutable_failure());
     return request;
   }
 
@@ -149,10 +150,12 @@ class Encoder {
       TxnRequest* const remove = request.add_success()->mutable_request_txn();
       HasRevision(RecordKey(id), revision, remove->add_compare());
       Remove(RecordKey(id), "", remove->add_success());
+      Remove(OutcomeKey(id), "", remove->add_success());
     }
     return request;
   }
 
+  // etcd returns keys in order. If asked to sort them, it would read the whole range despite the limit.
   TxnRequest operator()(const ScanRecords& scan) const {
     TxnRequest request;
     RangeRequest* const range = request.add_success()->mutable_request_range();
@@ -162,8 +165,6 @@ class Encoder {
     ++end.back();  // '/'.
     range->set_range_end(end);
     range->set_limit(static_cast<int64_t>(std::max<size_t>(scan.records_max, 1)));  // 0 would mean no limit.
-    range->set_sort_order(RangeRequest::ASCEND);
-    range->set_sort_target(RangeRequest::KEY);
     return request;
   }
 
@@ -183,7 +184,28 @@ class Encoder {
     return request;
   }
 
+  // A full etcd rejects every transaction that contains a write. This write never runs, so it adds no
+  // history.
+  TxnRequest operator()(const CheckRoom&) const {
+    TxnRequest request;
+    HasRevision(clock_key_, 0, request.add_compare());
+    Write(clock_key_, "", request.add_success());
+    return request;
+  }
+
  private:
+  using Operations = google::protobuf::RepeatedPtrField<RequestOp>;
+
+  void ReadRecord(const RequestId& id, Operations* operations) const {
+    Read(RecordKey(id), operations->Add());
+    Read(OutcomeKey(id), operations->Add());
+  }
+  void WriteRecord(const RequestId& id, const std::string& value, Operations* operations) const {
+    const size_t head_bytes = HeadOf(value).size();
+    Write(RecordKey(id), value.substr(0, head_bytes), operations->Add());
+    if (head_bytes == value.size()) return Remove(OutcomeKey(id), "", operations->Add());
+    Write(OutcomeKey(id), value.substr(head_bytes), operations->Add());
+  }
   static uint64_t NextDayMs(uint64_t ms) { return (ms / kExpiryDayMs + 1) * kExpiryDayMs; }
   std::string ExpiryBoundKey(uint64_t ms) const { return expiry_bounds_prefix_ + NumberText(ms); }
   void IsNotExpired(const RequestId& id, TxnRequest* request) const {
@@ -192,8 +214,10 @@ class Encoder {
     IsEmpty(ExpiryBoundKey(*minted_ms), ExpiryBoundKey(NextDayMs(*minted_ms)), request->add_compare());
   }
   std::string RecordKey(const RequestId& id) const { return records_prefix_ + ToString(id); }
+  std::string OutcomeKey(const RequestId& id) const { return outcomes_prefix_ + ToString(id); }
 
   const std::string& records_prefix_;
+  const std::string& outcomes_prefix_;
   const std::string& owners_prefix_;
   const std::string& expiry_bounds_prefix_;
   const std::string& clock_key_;
@@ -252,6 +276,8 @@ class Decoder {
     return exists ? absl::OkStatus() : EtcdDamaged("its clock is missing");
   }
 
+  absl::Status operator()(const CheckRoom&) const { return absl::OkStatus(); }
+
  private:
   // Keys written by a transaction have the revision of the response.
   absl::Status TakeRevision() const {
@@ -264,6 +290,7 @@ class Decoder {
     if (found == nullptr) return absl::OkStatus();
     absl::StatusOr<StoredRecord> stored = ToStored(*found);
     if (!stored.ok()) return stored.status();
+    if (const mvccpb::KeyValue* const rest = Found(response_, 1)) stored->value += rest->value();
     answer_->record = *std::move(stored);
     return absl::OkStatus();
   }
@@ -287,6 +314,7 @@ class Decoder {
 EtcdCodec::EtcdCodec(absl::string_view name)
     : prefix_(absl::StrCat("/lamppost/rpc/", name, "/")),
       records_prefix_(prefix_ + "records/"),
+      outcomes_prefix_(prefix_ + "outcomes/"),
       owners_prefix_(prefix_ + "owners/"),
       expiry_bounds_prefix_(prefix_ + "expiry_bounds/"),
       clock_key_(prefix_ + "clock"),
@@ -298,9 +326,9 @@ EtcdCodec::EtcdCodec(absl::string_view name)
 // not run. So every transaction compares the id, and reads it last if any comparison fails. An enclosing
 // transaction would be simpler, but etcd 3.4 does not count nested writes towards its quota.
 TxnRequest EtcdCodec::Encode(const StoreOperation& operation, const std::string& store_id) const {
-  TxnRequest request = std::visit(
-      Encoder(records_prefix_, owners_prefix_, expiry_bounds_prefix_, clock_key_, reservations_key_),
-      operation);
+  TxnRequest request = std::visit(Encoder(records_prefix_, outcomes_prefix_, owners_prefix_,
+                                          expiry_bounds_prefix_, clock_key_, reservations_key_),
+                                  operation);
   HasValue(id_key_, store_id, request.add_compare());
   Read(id_key_, request.add_failure());
   return request;

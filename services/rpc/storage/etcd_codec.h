@@ -1,9 +1,8 @@
 // Converts operations into etcd transactions, and their responses into answers. Each operation is a single
 // transaction, so it is atomic, and durable once answered.
 //
-// Keys below /lamppost/rpc/NAME/ (docs/internals/on-disk-format.md): records/ID, owners/NAME,
-// expiry_bounds/MS, clock, reservations, format, id. The revision of a record is etcd's mod_revision, which
-// is never reused.
+// docs/internals/on-disk-format.md lists the keys. The revision of a record is the mod_revision of its head,
+// which etcd never reuses.
 //
 // Pure; thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_
@@ -55,6 +54,7 @@ class EtcdCodec {
  private:
   const std::string prefix_;
   const std::string records_prefix_;
+  const std::string outcomes_prefix_;
   const std::string owners_prefix_;
   const std::string expiry_bounds_prefix_;
   const std::string clock_key_;

@@ -157,6 +157,22 @@ TEST_F(EtcdRequestStoreTest, KeepsFleetsSeparate) {
   EXPECT_FALSE(other->Do(FindOwner{witness_->store().owner()}).owner_is_alive);
 }
 
+TEST_F(EtcdRequestStoreTest, SweepsWithoutFetchingOutcomesAndDeletesThem) {
+  const std::string value = "head\n" + std::string(100'000, 'v');
+  const uint64_t marked = witness_->Do(CreateRecord{Id(1), value}).revision;
+  const uint64_t deleted = witness_->Do(CreateRecord{Id(2), value}).revision;
+  EtcdChannels channels(options_.address.endpoints);
+  etcdserverpb::TxnRequest scan =
+      EtcdCodec(options_.address.name).Encode(ScanRecords{}, witness_->store().id());
+  EXPECT_LT(channels.Txn(kLimit, scan).value().ByteSizeLong(), 1000u);
+
+  witness_->Do(ReplaceRecord{Id(1), marked, "mark"});
+  witness_->Do(ExpireRecords{0, {{Id(2), deleted}}});
+  scan.mutable_success(0)->mutable_request_range()->set_key(
+      absl::StrCat("/lamppost/rpc/", options_.address.name, "/"));
+  EXPECT_LT(channels.Txn(kLimit, scan).value().ByteSizeLong(), 1000u) << "an outcome has outlived its record";
+}
+
 TEST_F(EtcdRequestStoreTest, BecomesUnusableIfEtcdIsEmptied) {
   ASSERT_NE(witness_->Do(CreateRecord{testing::RandomId(1), "has run"}).revision, 0u);
   etcdserverpb::TxnRequest request;

@@ -42,7 +42,7 @@ class EtcdRequestStore : public RequestStore {
   ~EtcdRequestStore() override;
 
   // UNAVAILABLE (REQUEST_STORE_UNAVAILABLE): no endpoint responded in time. FORMAT_UNKNOWN, DATA_CORRUPT.
-  // INVALID_ARGUMENT (REQUEST_STORE_OPTIONS_INVALID).
+  // INVALID_ARGUMENT (REQUEST_STORE_OPTIONS_INVALID). StoreIsFull.
   absl::Status Start(AnswerFn on_answers) override;
   // Other servers consider this server dead at once.
   void Stop() override;

@@ -10,15 +10,12 @@
 #include "services/rpc/core/request_store.h"
 
 namespace lamppost::rpc {
-namespace {
 
 size_t ValueBytes(const StoreOperation& operation) {
   if (const auto* create = std::get_if<CreateRecord>(&operation)) return create->value.size();
   if (const auto* replace = std::get_if<ReplaceRecord>(&operation)) return replace->value.size();
   return 0;
 }
-
-}  // namespace
 
 void GroupWorker::Start(GroupFn group, RequestStore::AnswerFn on_answers) {
   group_ = std::move(group);

@@ -14,6 +14,9 @@
 
 namespace lamppost::rpc {
 
+// Returns the size of the value that an operation writes.
+size_t ValueBytes(const StoreOperation& operation);
+
 class GroupWorker {
  public:
   // Processes a group and returns an answer for each operation. Called on the worker's thread.

@@ -22,9 +22,20 @@
 namespace lamppost::rpc {
 namespace {
 
-// Converts UNAVAILABLE, which would mean a temporary error. Local storage has none.
+// Stays free for the commit itself.
+constexpr uint64_t kCommitRoomBytes = uint64_t{1} << 20;
+
+// Returns the free space that an operation needs. Outcomes, deletions and the clock may use the reserve.
+uint64_t RoomFor(const StoreOperation& operation) {
+  if (std::holds_alternative<CreateRecord>(operation) || std::holds_alternative<CheckRoom>(operation)) {
+    return LocalRequestStore::kDiskReserveBytes;
+  }
+  return IsRead(operation) ? 0 : kCommitRoomBytes + ValueBytes(operation);
+}
+
+// Converts the storage's UNAVAILABLE, which would mean a temporary error. Only RecordFiles has such errors.
 absl::Status PermanentError(const absl::Status& status) {
-  if (status.code() != absl::StatusCode::kUnavailable) return status;
+  if (!absl::IsUnavailable(status) || ErrorReason(status) == reasons::kRequestStoreUnavailable) return status;
   return MakeError(absl::StatusCode::kInternal, ErrorReason(status), status.message());
 }
 
@@ -40,15 +51,29 @@ LocalRequestStore::~LocalRequestStore() {
   Stop();
 }
 
-absl::Status LocalRequestStore::Start(AnswerFn on_answers) {
+absl::Status LocalRequestStore::Open() {
   absl::StatusOr<std::unique_ptr<kv::Storage>> storage = open_();
   if (!storage.ok()) return storage.status();
   storage_ = *std::move(storage);
+  if (!files_directory_.empty()) {
+    absl::StatusOr<std::unique_ptr<RecordFiles>> files = RecordFiles::Open(files_directory_);
+    if (!files.ok()) return files.status();
+    files_ = *std::move(files);
+  }
+  records_ = std::make_unique<StagedRecords>(storage_.get(), owner_, files_.get());
+  return records_->Load();
+}
+
+void LocalRequestStore::Close() {
+  records_.reset();
+  files_.reset();
+  storage_.reset();
+}
+
+absl::Status LocalRequestStore::Start(AnswerFn on_answers) {
   owner_ = RandomName();
-  records_ = std::make_unique<StagedRecords>(storage_.get(), owner_);
-  if (absl::Status status = records_->Load(); !status.ok()) {
-    records_.reset();
-    storage_.reset();
+  if (absl::Status status = Open(); !status.ok()) {
+    Close();
     return status;
   }
   id_ = records_->id();
@@ -65,8 +90,7 @@ void LocalRequestStore::Stop() {
     records_->SetClockLimit(*last_counter);
     records_->Commit().IgnoreError();  // The next process then only skips counters.
   }
-  records_.reset();
-  storage_.reset();
+  Close();
 }
 
 void LocalRequestStore::Submit(std::vector<NumberedOperation> operations) {
@@ -77,8 +101,8 @@ std::vector<StoreAnswer> LocalRequestStore::RunGroup(const std::vector<NumberedO
   std::vector<StoreAnswer> answers;
   answers.reserve(group.size());
   if (failure_.ok()) {
-    const absl::Status room = CheckRoom(group);
-    for (const NumberedOperation& operation : group) answers.push_back(Apply(operation, room));
+    uint64_t free_bytes = free_bytes_ ? free_bytes_() : UINT64_MAX;
+    for (const NumberedOperation& operation : group) answers.push_back(Apply(operation, &free_bytes));
     failure_ = CommitError(records_->Commit());
     if (failure_.ok()) return answers;
   }
@@ -92,29 +116,22 @@ std::vector<StoreAnswer> LocalRequestStore::RunGroup(const std::vector<NumberedO
   return answers;
 }
 
-absl::Status LocalRequestStore::CheckRoom(const std::vector<NumberedOperation>& group) const {
-  const bool creates =
-      check_room_ && std::any_of(group.begin(), group.end(), [](const NumberedOperation& operation) {
-        return std::holds_alternative<CreateRecord>(operation.operation);
-      });
-  return creates ? check_room_() : absl::OkStatus();
-}
-
-StoreAnswer LocalRequestStore::Apply(const NumberedOperation& operation, const absl::Status& room) {
+StoreAnswer LocalRequestStore::Apply(const NumberedOperation& operation, uint64_t* free_bytes) {
   StoreAnswer answer;
-  if (!room.ok() && std::holds_alternative<CreateRecord>(operation.operation)) {
+  if (const uint64_t needed_bytes = RoomFor(operation.operation); *free_bytes < needed_bytes) {
     answer.number = operation.number;
-    answer.status = room;
+    answer.status =
+        StoreIsFull(absl::StrCat("the disk of the request store is full: ", *free_bytes,
+                                 " bytes are free, but it needs ", needed_bytes, "; free some space"));
     return answer;
   }
+  *free_bytes -= std::min<uint64_t>(*free_bytes, ValueBytes(operation.operation));
   answer = records_->Apply(operation);
   answer.status = PermanentError(answer.status);
   return answer;
 }
 
 namespace {
-
-constexpr int64_t kRetryDelayMs = 1000;
 
 absl::StatusOr<std::unique_ptr<kv::Storage>> OpenRocksDb(const std::string& directory,
                                                          const kv::RocksDbOptions& options) {
@@ -129,23 +146,12 @@ absl::StatusOr<std::unique_ptr<kv::Storage>> OpenRocksDb(const std::string& dire
   return std::unique_ptr<kv::Storage>(*std::move(storage));
 }
 
-// If the free space is unknown, assumes that it suffices. A full disk then fails the commit.
-absl::Status CheckDisk(const std::string& directory, uint64_t reserve_bytes) {
-  const absl::StatusOr<uint64_t> free_bytes = kv::FreeBytes(directory);
-  if (!free_bytes.ok() || *free_bytes >= reserve_bytes) return absl::OkStatus();
-  return MakeRetryableError(
-      absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
-      absl::StrCat("the disk of ", directory, " is nearly full: ", *free_bytes, " bytes are free, but ",
-                   reserve_bytes, " are reserved for outcomes"),
-      kRetryDelayMs);
-}
-
 }  // namespace
 
-RocksDbRequestStore::RocksDbRequestStore(const std::string& directory, const kv::RocksDbOptions& options,
-                                         uint64_t disk_reserve_bytes)
-    : LocalRequestStore(
-          [directory, options] { return OpenRocksDb(directory, options); },
-          [directory, disk_reserve_bytes] { return CheckDisk(directory, disk_reserve_bytes); }) {}
+// If the free space is unknown, assumes that it suffices. A full disk then fails the commit.
+RocksDbRequestStore::RocksDbRequestStore(const std::string& directory, const kv::RocksDbOptions& options)
+    : LocalRequestStore([directory, options] { return OpenRocksDb(directory, options); },
+                        [directory] { return kv::FreeBytes(directory).value_or(UINT64_MAX); },
+                        absl::StrCat(directory, "/large")) {}
 
 }  // namespace lamppost::rpc

@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/storage/group_worker.h"
+#include "services/rpc/storage/record_files.h"
 #include "services/rpc/storage/staged_records.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/storage.h"
@@ -22,20 +23,26 @@ namespace lamppost::rpc {
 
 // A single thread takes all pending operations, commits their changes with one fsync, and answers them. After
 // a failed commit, these and all later operations fail with its error, which is never UNAVAILABLE. Only the
-// next start can read what is on disk, so the process must end.
+// next start can read what is on disk, so the process must end. To avoid that on a full disk, an operation
+// that might not fit fails with StoreIsFull.
 class LocalRequestStore : public RequestStore {
  public:
   using OpenFn = std::function<absl::StatusOr<std::unique_ptr<kv::Storage>>()>;
-  // Returns an error if there is no room for new records. Called on the store's thread.
-  using CheckRoomFn = std::function<absl::Status()>;
+  // Returns the free space of the disk. Called on the store's thread.
+  using FreeBytesFn = std::function<uint64_t()>;
 
-  // `open`: called once by Start. `check_room`: called before each group that creates records, or null. Its
-  // error rejects new records, but not other operations, so that outcomes can still be stored.
-  explicit LocalRequestStore(OpenFn open, CheckRoomFn check_room = nullptr)
-      : open_(std::move(open)), check_room_(std::move(check_room)) {}
+  // With less free space, no records are created. The reserve is for the outcomes of present runs.
+  static constexpr uint64_t kDiskReserveBytes = uint64_t{64} << 20;
+
+  // `open`: called once by Start. `free_bytes`: null if the space has no limit. `files_directory`: for
+  // RecordFiles; empty if the storage keeps all values.
+  explicit LocalRequestStore(OpenFn open, FreeBytesFn free_bytes = nullptr, std::string files_directory = "")
+      : open_(std::move(open)),
+        free_bytes_(std::move(free_bytes)),
+        files_directory_(std::move(files_directory)) {}
   ~LocalRequestStore() override;
 
-  // Errors are those of `open` and StagedRecords::Load.
+  // Errors are those of `open`, RecordFiles::Open and StagedRecords::Load.
   absl::Status Start(AnswerFn on_answers) override;
   // Also closes the storage.
   void Stop() override;
@@ -48,17 +55,20 @@ class LocalRequestStore : public RequestStore {
 
  private:
   std::vector<StoreAnswer> RunGroup(const std::vector<NumberedOperation>& group);
-  absl::Status CheckRoom(const std::vector<NumberedOperation>& group) const;
-  // Applies an operation to the stored and staged records. `room`: the result for new records.
-  StoreAnswer Apply(const NumberedOperation& operation, const absl::Status& room);
+  absl::Status Open();
+  void Close();
+  // Applies an operation to the stored and staged records if it fits, and subtracts its size.
+  StoreAnswer Apply(const NumberedOperation& operation, uint64_t* free_bytes);
 
   const OpenFn open_;
-  const CheckRoomFn check_room_;
+  const FreeBytesFn free_bytes_;
+  const std::string files_directory_;
   std::string id_;
   std::string owner_;
   uint64_t clock_start_ = 0;
   std::optional<uint64_t> last_counter_;
   std::unique_ptr<kv::Storage> storage_;
+  std::unique_ptr<RecordFiles> files_;  // May be null.
   // Worker thread only.
   std::unique_ptr<StagedRecords> records_;
   absl::Status failure_;
@@ -70,13 +80,7 @@ class RocksDbRequestStore : public LocalRequestStore {
  public:
   // Start opens the directory, and creates it (mode 0700) if it is missing. Errors are those of
   // kv::RocksDbStorage::Open and StagedRecords::Load.
-  //
-  // With less than disk_reserve_bytes of free space, no records are created: UNAVAILABLE
-  // (REQUEST_STORE_UNAVAILABLE). The reserve is for the outcomes of present runs.
-  RocksDbRequestStore(const std::string& directory, const kv::RocksDbOptions& options,
-                      uint64_t disk_reserve_bytes = kDiskReserveBytes);
-
-  static constexpr uint64_t kDiskReserveBytes = uint64_t{64} << 20;
+  RocksDbRequestStore(const std::string& directory, const kv::RocksDbOptions& options);
 };
 
 }  // namespace lamppost::rpc

@@ -7,8 +7,11 @@
 #include <atomic>
 #include <cstdint>
 #include <filesystem>
+#include <fstream>
+#include <iterator>
 #include <memory>
 #include <optional>
+#include <random>
 #include <string>
 #include <utility>
 #include <vector>
@@ -66,18 +69,24 @@ TEST_F(LocalRequestStoreTest, FailsPermanentlyAfterAFailedCommit) {
 }
 
 TEST(LocalRequestStoreFullDiskTest, RejectsNewRecordsButStoresOutcomes) {
-  std::atomic<bool> is_full{false};
+  std::atomic<uint64_t> free_bytes{LocalRequestStore::kDiskReserveBytes};
   StoreClient client(std::make_unique<LocalRequestStore>(
       []() -> absl::StatusOr<std::unique_ptr<kv::Storage>> {
         return std::unique_ptr<kv::Storage>(std::make_unique<kv::MemoryStorage>());
       },
-      [&is_full] { return is_full ? absl::UnavailableError("full") : absl::OkStatus(); }));
+      [&free_bytes] { return free_bytes.load(); }));
   ASSERT_TRUE(client.Start().ok());
   const uint64_t revision = client.Do(CreateRecord{Id(1), "running"}).revision;
-  is_full = true;
-  EXPECT_EQ(client.Do(CreateRecord{Id(2), "refused"}).status, absl::UnavailableError("full"));
+  free_bytes = 0;
+  EXPECT_EQ(ErrorReason(client.Do(ReplaceRecord{Id(1), revision, "outcome"}).status), "REQUEST_STORE_FULL");
+  EXPECT_TRUE(client.Do(GetRecord{Id(1)}).record.has_value());
+  free_bytes = LocalRequestStore::kDiskReserveBytes - 1;
+  EXPECT_EQ(ErrorReason(client.Do(CreateRecord{Id(2), "refused"}).status), "REQUEST_STORE_FULL");
+  EXPECT_EQ(ErrorReason(client.Do(CheckRoom{}).status), "REQUEST_STORE_FULL");
   EXPECT_NE(client.Do(ReplaceRecord{Id(1), revision, "outcome"}).revision, 0u);
-  is_full = false;
+  EXPECT_TRUE(client.Do(ReserveClock{1}).status.ok());
+  ++free_bytes;
+  EXPECT_TRUE(client.Do(CheckRoom{}).status.ok());
   EXPECT_FALSE(client.Do(GetRecord{Id(2)}).record.has_value());
   EXPECT_NE(client.Do(CreateRecord{Id(2), "taken"}).revision, 0u);
 }
@@ -164,13 +173,68 @@ TEST_F(RocksDbRequestStoreTest, RejectsADirectoryThatIsInUse) {
   EXPECT_EQ(ErrorReason(second.Start([](std::vector<StoreAnswer>) {})), "DATA_DIR_IN_USE");
 }
 
-TEST_F(RocksDbRequestStoreTest, RejectsNewRecordsWhenTheDiskIsNearlyFull) {
-  StoreClient client(
-      std::make_unique<RocksDbRequestStore>(directory_.path(), kv::RocksDbOptions(), UINT64_MAX));
-  ASSERT_TRUE(client.Start().ok());
-  const StoreAnswer answer = client.Do(CreateRecord{Id(1), "value"});
-  EXPECT_EQ(ErrorReason(answer.status), "REQUEST_STORE_UNAVAILABLE") << answer.status;
-  EXPECT_TRUE(client.Do(ReserveClock{1}).status.ok());
+// The bytes that this process has read from files so far, on all threads.
+uint64_t BytesRead() {
+  std::ifstream counts("/proc/self/io");
+  std::string name;
+  uint64_t bytes = 0;
+  counts >> name >> bytes;
+  return bytes;
+}
+
+TEST_F(RocksDbRequestStoreTest, StartsSweepsAndExpiresWithoutReadingOutcomes) {
+  if (BytesRead() == 0) GTEST_SKIP() << "the kernel does not count the bytes that a process reads";
+  constexpr size_t kOutcomeBytes = 800'000;
+  std::string value = "head\n";
+  for (std::minstd_rand random; value.size() < kOutcomeBytes;) value += static_cast<char>(random());
+  Start();
+  for (uint8_t id = 1; id <= 4; ++id) ASSERT_NE(client_->Do(CreateRecord{Id(id), value}).revision, 0u);
+  client_.reset();
+
+  const uint64_t bytes_before = BytesRead();
+  Start();
+  const std::vector<StoredRecord> page = client_->Do(ScanRecords{}).records;
+  ASSERT_EQ(page.size(), 4u);
+  EXPECT_NE(client_->Do(ReplaceRecord{page[0].id, page[0].revision, "mark"}).revision, 0u);
+  EXPECT_TRUE(client_->Do(ExpireRecords{0, {{page[1].id, page[1].revision}}}).status.ok());
+  EXPECT_LT(BytesRead() - bytes_before, kOutcomeBytes / 4);
+  EXPECT_EQ(std::distance(fs::directory_iterator(directory_.path() + "/large"), {}), 2);
+}
+
+TEST_F(RocksDbRequestStoreTest, ReportsADamagedOrMissingFileOnlyForItsRecord) {
+  Start();
+  const std::string value(StagedRecords::kInlineBytesMax + 1, 'v');
+  for (uint8_t id = 1; id <= 3; ++id) client_->Do(CreateRecord{Id(id), value});
+  std::ofstream(directory_.path() + "/large/1.json") << std::string(value.size(), 'w');
+  fs::remove(directory_.path() + "/large/2.json");
+  EXPECT_EQ(ErrorReason(client_->Do(CreateRecord{Id(1), "again"}).status), "DATA_CORRUPT");
+  EXPECT_EQ(ErrorReason(client_->Do(CreateRecord{Id(2), "again"}).status), "DATA_CORRUPT");
+  EXPECT_EQ(client_->Do(GetRecord{Id(3)}).record.value().value, value);
+}
+
+TEST_F(RocksDbRequestStoreTest, SurvivesAFileThatFillsTheDisk) {
+  Start();
+  const uint64_t revision = client_->Do(CreateRecord{Id(1), "running"}).revision;
+  const ReplaceRecord outcome{Id(1), revision, std::string(StagedRecords::kInlineBytesMax + 1, 'v')};
+  fs::create_symlink("/dev/full", directory_.path() + "/large/1.json");
+  EXPECT_EQ(ErrorReason(client_->Do(outcome).status), "REQUEST_STORE_FULL");
+  EXPECT_NE(client_->Do(outcome).revision, 0u);
+  EXPECT_EQ(client_->Do(GetRecord{Id(1)}).record.value().value, outcome.value);
+}
+
+TEST_F(RocksDbRequestStoreTest, LeavesNoFilesOfACrashBehind) {
+  const std::string large = directory_.path() + "/large";
+  const std::string value(StagedRecords::kInlineBytesMax + 1, 'v');
+  Start();
+  const uint64_t revision = client_->Do(CreateRecord{Id(1), value}).revision;
+  client_->Do(ExpireRecords{0, {{Id(1), revision}}});
+  client_.reset();
+  std::ofstream(large + "/1.json") << "discarded, but not removed";
+  std::ofstream(large + "/2.json") << value << "written, but not committed";
+  Start();
+  client_->Do(CreateRecord{Id(2), value});
+  EXPECT_EQ(client_->Do(GetRecord{Id(2)}).record.value().value, value);
+  EXPECT_EQ(std::distance(fs::directory_iterator(large), {}), 1);
 }
 
 TEST_F(RocksDbRequestStoreTest, RejectsTheDirectoryOfAKvNode) {

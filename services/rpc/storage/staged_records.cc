@@ -31,6 +31,7 @@ using kv::Space;
 
 constexpr char kFormatKey[] = "format";
 constexpr char kIdKey[] = "id";
+constexpr char kFilesKey[] = "files";
 constexpr char kStateKey[] = "state";
 constexpr char kExpiryBoundPrefix[] = "expiry/";     // The day follows, so that keys are ordered by day.
 constexpr char kExpiryBoundPrefixEnd[] = "expiry0";  // The first key after all expiry bounds.
@@ -64,22 +65,41 @@ absl::Status UnknownFormat(absl::string_view format) {
                 : absl::StrCat("the data has format \"", shown, "\"; this version only reads ", kFormat));
 }
 
-absl::StatusOr<StoredRecord> DecodeStored(absl::string_view key, absl::string_view value) {
+absl::StatusOr<RequestId> IdOfKey(absl::string_view key) {
   RequestId::Bytes bytes;
   if (key.size() != bytes.size()) return Damaged("a key is not a request id");
   std::copy(key.begin(), key.end(), bytes.begin());
-  StoredRecord stored;
-  stored.id = RequestId(bytes);
-  kv::Decoder decoder(value);
-  stored.revision = decoder.Varint();
-  if (!decoder.ok() || stored.revision == 0) {
-    return Damaged(absl::StrCat("the record of ", ToString(stored.id), " has no revision"));
-  }
-  stored.value = std::string(decoder.rest());
-  return stored;
+  return RequestId(bytes);
 }
 
 }  // namespace
+
+std::string StagedRecords::Encode(const Entry& entry) {
+  std::string bytes;
+  if (entry.file) {
+    kv::PutVarint(0, &bytes);
+    kv::PutVarint(entry.file->number, &bytes);
+    kv::PutBigEndian64(entry.file->checksum, &bytes);
+  }
+  kv::PutVarint(entry.revision, &bytes);
+  return bytes + entry.text;
+}
+
+absl::StatusOr<StagedRecords::Entry> StagedRecords::DecodeEntry(const RequestId& id,
+                                                                absl::string_view bytes) {
+  kv::Decoder decoder(bytes);
+  Entry entry;
+  entry.revision = decoder.Varint();
+  if (entry.revision == 0) {
+    entry.file = RecordFiles::File{decoder.Varint(), decoder.BigEndian64()};
+    entry.revision = decoder.Varint();
+  }
+  if (!decoder.ok() || entry.revision == 0) {
+    return Damaged(absl::StrCat("the record of ", ToString(id), " has no revision"));
+  }
+  entry.text = std::string(decoder.rest());
+  return entry;
+}
 
 std::string StagedRecords::Encode(const State& state) {
   std::string text;
@@ -111,6 +131,7 @@ absl::Status StagedRecords::Load() {
   if (!state.ok()) return state.status();
   state_ = *state;
   if (absl::Status status = LoadExpiryBounds(); !status.ok()) return status;
+  if (absl::Status status = LoadFiles(); !status.ok()) return status;
   return **format == kFormat ? LoadId() : CreateId();
 }
 
@@ -119,6 +140,25 @@ absl::Status StagedRecords::LoadId() {
   if (!id.ok()) return id.status();
   id_ = id->value_or("");
   return IsStoreId(id_) ? absl::OkStatus() : Damaged("its id cannot be read");
+}
+
+// A crash can leave two kinds of unused files. Those of an uncommitted group have numbers above last_file_,
+// so later files replace them. Those that the latest commit has discarded are listed in that commit.
+absl::Status StagedRecords::LoadFiles() {
+  const absl::StatusOr<std::optional<std::string>> bytes = storage_->Get(Space::kMeta, kFilesKey);
+  if (!bytes.ok() || !*bytes) return bytes.status();
+  kv::Decoder decoder(**bytes);
+  last_file_ = decoder.Varint();
+  std::vector<uint64_t> discarded(decoder.Count());
+  for (uint64_t& number : discarded) number = decoder.Varint();
+  if (!decoder.Done()) return Damaged("its list of files cannot be read");
+  RemoveFiles(discarded);
+  return absl::OkStatus();
+}
+
+void StagedRecords::RemoveFiles(const std::vector<uint64_t>& numbers) {
+  if (files_ == nullptr) return;
+  for (const uint64_t number : numbers) files_->Remove(number);
 }
 
 absl::Status StagedRecords::LoadExpiryBounds() {
@@ -162,44 +202,79 @@ StoreAnswer StagedRecords::Apply(const NumberedOperation& operation) {
 
 absl::Status StagedRecords::Commit() {
   kv::WriteBatch batch;
-  for (auto& [id, stored] : staged_) {
-    if (!stored) {
+  for (const auto& [id, entry] : std::exchange(staged_, {})) {
+    if (entry) {
+      batch.Put(Space::kData, Key(id), Encode(*entry));
+    } else {
       batch.Remove(Space::kData, Key(id));
-      continue;
     }
-    std::string value;
-    kv::PutVarint(stored->revision, &value);
-    value += stored->value;
-    batch.Put(Space::kData, Key(id), std::move(value));
   }
   for (const uint64_t expiry_bound_ms : std::exchange(raised_ms_, {})) {  // Ascending for each day.
     std::string value;
     kv::PutVarint(expiry_bound_ms, &value);
     batch.Put(Space::kMeta, ExpiryBoundKey(expiry_bound_ms), std::move(value));
   }
-  if (state_changed_) batch.Put(Space::kMeta, kStateKey, Encode(state_));
-  staged_.clear();
-  state_changed_ = false;
+  if (std::exchange(state_changed_, false)) batch.Put(Space::kMeta, kStateKey, Encode(state_));
+  if (std::exchange(files_changed_, false)) {
+    // The batch refers to the new files, and no longer lists those that were removed before.
+    if (absl::Status status = files_->Sync(); !status.ok()) return status;
+    std::string value;
+    kv::PutVarint(last_file_, &value);
+    kv::PutVarint(discarded_files_.size(), &value);
+    for (const uint64_t number : discarded_files_) kv::PutVarint(number, &value);
+    batch.Put(Space::kMeta, kFilesKey, std::move(value));
+  }
   if (batch.empty()) return absl::OkStatus();
-  return storage_->Commit(batch, kv::Durability::kSync);
+  if (absl::Status status = storage_->Commit(batch, kv::Durability::kSync); !status.ok()) return status;
+  RemoveFiles(std::exchange(discarded_files_, {}));
+  return absl::OkStatus();
 }
 
-absl::StatusOr<std::optional<StoredRecord>> StagedRecords::Get(const RequestId& id) const {
+absl::StatusOr<std::optional<StagedRecords::Entry>> StagedRecords::Find(const RequestId& id) const {
   const auto staged = staged_.find(id);
   if (staged != staged_.end()) return staged->second;
-  const absl::StatusOr<std::optional<std::string>> value = storage_->Get(Space::kData, Key(id));
-  if (!value.ok()) return value.status();
-  if (!*value) return std::optional<StoredRecord>();
-  absl::StatusOr<StoredRecord> stored = DecodeStored(Key(id), **value);
-  if (!stored.ok()) return stored.status();
-  return std::optional<StoredRecord>(*std::move(stored));
+  const absl::StatusOr<std::optional<std::string>> bytes = storage_->Get(Space::kData, Key(id));
+  if (!bytes.ok()) return bytes.status();
+  if (!*bytes) return std::optional<Entry>();
+  absl::StatusOr<Entry> entry = DecodeEntry(id, **bytes);
+  if (!entry.ok()) return entry.status();
+  return std::optional<Entry>(*std::move(entry));
 }
 
-uint64_t StagedRecords::Put(const RequestId& id, const std::string& value) {
-  ++state_.revision;
-  staged_[id] = StoredRecord{id, value, state_.revision};
+// Only this function reads files.
+absl::Status StagedRecords::AnswerWithRecord(const RequestId& id, std::optional<Entry> entry,
+                                             StoreAnswer* answer) const {
+  if (!entry) return absl::OkStatus();
+  if (entry->file) {
+    if (files_ == nullptr) return Damaged("a record refers to a file");
+    absl::StatusOr<std::string> value = files_->Read(*entry->file);
+    if (!value.ok()) return value.status();
+    entry->text = *std::move(value);
+  }
+  answer->record = StoredRecord{id, std::move(entry->text), entry->revision};
+  return absl::OkStatus();
+}
+
+absl::Status StagedRecords::Put(const RequestId& id, const std::string& value, StoreAnswer* answer) {
+  Entry entry;
+  if (files_ != nullptr && value.size() > kInlineBytesMax) {
+    const absl::StatusOr<RecordFiles::File> file = files_->Write(last_file_ + 1, value);
+    if (!file.ok()) return file.status();
+    ++last_file_;
+    files_changed_ = true;
+    entry.file = *file;
+  }
+  entry.text = entry.file ? std::string(HeadOf(value)) : value;
+  answer->revision = entry.revision = ++state_.revision;
   state_changed_ = true;
-  return state_.revision;
+  staged_[id] = std::move(entry);
+  return absl::OkStatus();
+}
+
+void StagedRecords::Discard(const Entry& entry) {
+  if (!entry.file || files_ == nullptr) return;
+  discarded_files_.push_back(entry.file->number);
+  files_changed_ = true;
 }
 
 bool StagedRecords::IsExpired(const RequestId& id) const {
@@ -208,47 +283,43 @@ bool StagedRecords::IsExpired(const RequestId& id) const {
 }
 
 absl::Status StagedRecords::Do(const GetRecord& get, StoreAnswer* answer) {
-  absl::StatusOr<std::optional<StoredRecord>> found = Get(get.id);
+  absl::StatusOr<std::optional<Entry>> found = Find(get.id);
   if (!found.ok()) return found.status();
   if (!*found && IsExpired(get.id)) answer->verdict = StoreAnswer::Verdict::kExpired;
-  answer->record = *std::move(found);
-  return absl::OkStatus();
+  return AnswerWithRecord(get.id, *std::move(found), answer);
 }
 
 absl::Status StagedRecords::Do(const CreateRecord& create, StoreAnswer* answer) {
-  absl::StatusOr<std::optional<StoredRecord>> found = Get(create.id);
+  absl::StatusOr<std::optional<Entry>> found = Find(create.id);
   if (!found.ok()) return found.status();
-  if (*found) {
-    answer->verdict = StoreAnswer::Verdict::kConflict;
-    answer->record = *std::move(found);
-  } else if (IsExpired(create.id)) {
-    answer->verdict = StoreAnswer::Verdict::kExpired;
-  } else {
-    answer->revision = Put(create.id, create.value);
-  }
-  return absl::OkStatus();
+  if (!*found && !IsExpired(create.id)) return Put(create.id, create.value, answer);
+  answer->verdict = *found ? StoreAnswer::Verdict::kConflict : StoreAnswer::Verdict::kExpired;
+  return AnswerWithRecord(create.id, *std::move(found), answer);
 }
 
 absl::Status StagedRecords::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
-  absl::StatusOr<std::optional<StoredRecord>> found = Get(replace.id);
+  absl::StatusOr<std::optional<Entry>> found = Find(replace.id);
   if (!found.ok()) return found.status();
-  if (*found && (*found)->revision == replace.revision) {
-    answer->revision = Put(replace.id, replace.value);
-  } else {
+  if (!*found || (*found)->revision != replace.revision) {
     answer->verdict = StoreAnswer::Verdict::kConflict;
-    answer->record = *std::move(found);
+    return AnswerWithRecord(replace.id, *std::move(found), answer);
   }
+  if (absl::Status status = Put(replace.id, replace.value, answer); !status.ok()) return status;
+  Discard(**found);
   return absl::OkStatus();
 }
 
 absl::Status StagedRecords::Do(const ExpireRecords& expiration, StoreAnswer*) {
-  std::vector<RequestId> removed;  // Checks all of them first, so that an error has no effect.
+  std::map<RequestId, Entry> removed;  // Checks all of them first, so that an error has no effect.
   for (const auto& [id, revision] : expiration.records) {
-    const absl::StatusOr<std::optional<StoredRecord>> found = Get(id);
+    absl::StatusOr<std::optional<Entry>> found = Find(id);
     if (!found.ok()) return found.status();
-    if (*found && (*found)->revision == revision) removed.push_back(id);
+    if (*found && (*found)->revision == revision) removed[id] = **std::move(found);
   }
-  for (const RequestId& id : removed) staged_[id] = std::nullopt;
+  for (const auto& [id, entry] : removed) {
+    staged_[id] = std::nullopt;
+    Discard(entry);
+  }
   if (expiry_bounds_.Raise(expiration.expiry_bound_ms)) raised_ms_.push_back(expiration.expiry_bound_ms);
   return absl::OkStatus();
 }
@@ -259,6 +330,9 @@ absl::Status StagedRecords::Do(const ScanRecords& scan, StoreAnswer* answer) {
   const std::string start = scan.after ? Key(*scan.after) + '\0' : "";
   const std::unique_ptr<kv::Cursor> cursor = storage_->Scan(Space::kData, start, "");
   auto staged = scan.after ? staged_.upper_bound(*scan.after) : staged_.begin();
+  const auto add = [answer](const RequestId& id, const Entry& entry) {
+    answer->records.push_back({id, std::string(HeadOf(entry.text)), entry.revision});
+  };
   while (answer->records.size() < scan.records_max) {
     const bool cursor_valid = cursor->Valid();
     if (!cursor_valid && staged == staged_.end()) break;
@@ -266,13 +340,15 @@ absl::Status StagedRecords::Do(const ScanRecords& scan, StoreAnswer* answer) {
         staged != staged_.end() && (!cursor_valid || Key(staged->first) <= cursor->key());
     if (take_staged) {
       if (cursor_valid && Key(staged->first) == cursor->key()) cursor->Next();
-      if (staged->second) answer->records.push_back(*staged->second);
+      if (staged->second) add(staged->first, *staged->second);
       ++staged;
       continue;
     }
-    absl::StatusOr<StoredRecord> stored = DecodeStored(cursor->key(), cursor->value());
-    if (!stored.ok()) return stored.status();
-    answer->records.push_back(*std::move(stored));
+    const absl::StatusOr<RequestId> id = IdOfKey(cursor->key());
+    if (!id.ok()) return id.status();
+    const absl::StatusOr<Entry> entry = DecodeEntry(*id, cursor->value());
+    if (!entry.ok()) return entry.status();
+    add(*id, *entry);
     cursor->Next();
   }
   return cursor->status();

@@ -111,7 +111,8 @@ class EngineServer {
     const NumberedOperation operation = operations_.front();
     operations_.pop_front();
     StoreAnswer answer;
-    if (answer_is != AnswerIs::kDamage) answer = table_->Apply(operation);
+    if (!IsRead(operation.operation)) answer.status = write_error_;
+    if (answer_is != AnswerIs::kDamage && answer.status.ok()) answer = table_->Apply(operation);
     if (answer_is != AnswerIs::kDelivered) answer = StoreAnswer();
     if (answer_is == AnswerIs::kLost) answer.status = absl::UnavailableError("lost");
     if (answer_is == AnswerIs::kDamage) answer.status = absl::DataLossError("damaged");
@@ -131,6 +132,8 @@ class EngineServer {
     return operation;
   }
   void ReverseOperations() { std::reverse(operations_.begin(), operations_.end()); }
+  // From now on, all operations but reads fail with this error, and have no effect. OK ends that.
+  void FailWrites(absl::Status error) { write_error_ = std::move(error); }
   // Continues until the store has answered everything.
   void Settle() {
     Collect();
@@ -195,6 +198,7 @@ class EngineServer {
   std::unique_ptr<Engine> engine_;
   Times now_{1000, kWallMs};
   CallerId next_caller_ = 1;
+  absl::Status write_error_;
   std::deque<NumberedOperation> operations_;  // On their way to the table.
   std::vector<EngineOutput::Start> starts_;
   std::vector<RunId> kills_;

@@ -246,6 +246,29 @@ TEST_P(RequestStoreContractTest, ScansRecordsInOrderPageByPage) {
   EXPECT_EQ(found, ids);
 }
 
+TEST_P(RequestStoreContractTest, ScansOnlyTheHeads) {
+  for (const size_t bytes : {10, 100'000}) {
+    const std::string value = "head\n" + std::string(bytes, '\n');
+    const uint64_t revision = Replace(IdAt(1), Create(IdAt(1), "running"), value);
+    CrashAndReopen();
+    EXPECT_EQ(Do(ScanRecords{}).records.at(0).value, "head\n");
+    EXPECT_EQ(Get(IdAt(1)), value);
+    EXPECT_EQ(Do(CreateRecord{IdAt(1), ""}).record.value().value, value);
+    EXPECT_EQ(Do(ReplaceRecord{IdAt(1), revision + 1, ""}).record.value().value, value);
+    const uint64_t marked = Replace(IdAt(1), revision, "mark");
+    EXPECT_EQ(Get(IdAt(1)), "mark");
+    ExpectVerdict(Verdict::kDone, ExpireRecords{0, {{IdAt(1), marked}}});
+  }
+}
+
+TEST_P(RequestStoreContractTest, ChecksItsRoomWithoutAChange) {
+  const uint64_t revision = Create(IdAt(1), "value");
+  ExpectVerdict(Verdict::kDone, CheckRoom{});
+  Reopen();
+  EXPECT_EQ(client_->store().clock_start(), 0u);
+  EXPECT_EQ(Do(GetRecord{IdAt(1)}).record.value().revision, revision);
+}
+
 TEST_P(RequestStoreContractTest, ContinuesAScanAfterADeletedId) {
   const uint64_t revision = Create(IdAt(1), "a");
   Create(IdAt(2), "b");

@@ -1,0 +1,125 @@
+"""Function servers whose request store runs full, in etcd and on a disk, and later has room again."""
+
+import concurrent.futures
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import unittest
+
+from tests.support.nodes import (NEW_MOUNTS, TIMEOUT_S, FunctionServer, Process, enter_namespace, reserve_port, start,
+                                 temporary_folder, wait_for)
+
+RESULT_BYTES = 100_000
+ADVICE = pathlib.Path("docs/pair/troubleshooting.md").read_text().partition("### Compact etcd")[2]
+
+
+class Etcd(Process):
+    def __init__(self):
+        super().__init__()
+        self.address = f"{self.host}:{reserve_port()}"
+
+    def command(self):
+        url = f"http://{self.address}"
+        return ["etcd", "--quota-backend-bytes=3000000", "--heartbeat-interval=50", "--election-timeout=250",
+                f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
+                f"--listen-peer-urls=http://{self.host}:{reserve_port()}",
+                *re.search("`(--auto-compaction.*?)`", ADVICE)[1].split()]
+
+    def shell(self, script):
+        return subprocess.run(["sh", "-ec", script], env={**os.environ, "ETCDCTL_ENDPOINTS": self.address},
+                              capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+
+    def is_ready(self):
+        return self.shell("etcdctl --dial-timeout 200ms --command-timeout 500ms get none").returncode == 0
+
+
+class FullStoreTests:
+    """A subclass has `start_servers`, `fill` and `make_room`."""
+
+    def new_server(self, *options):
+        return self.enterContext(FunctionServer("--functions-dir", self.folder, *options))
+
+    def call(self, server, request_id):
+        return server.post("lamppost.rpc.v1.FunctionService/Call", request_id=request_id, method="deploy")
+
+    def assert_fails(self, answer, reason):
+        self.assertNotIn("outcome", answer)
+        self.assertIn(reason, json.dumps(answer))
+
+    def test_calls_fail_with_a_reason_until_there_is_room(self):
+        self.folder = self.enterContext(temporary_folder())
+        runs, gate = self.folder / "runs", self.folder / "gate"
+        runs.touch()
+        script = (f"echo $LAMPPOST_REQUEST_ID >>{runs}; until [ -e {gate} ]; do sleep 0.05; done; "
+                  f"head -c {RESULT_BYTES} /dev/zero | tr -c x x")
+        manifest = {"command": ["sh", "-c", script], "result": "text", "concurrency_max": 1, "time_limit_ms": 600_000}
+        (self.folder / "deploy.json").write_text(json.dumps(manifest))
+        servers = self.start_servers()
+        server = servers[0]
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            try:
+                running = [pool.submit(self.call, server, "running")]
+                wait_for("the run", runs.read_text)
+                running += [pool.submit(self.call, other, "running") for other in servers[1:]]
+                queued = pool.submit(self.call, server, "queued")
+                wait_for("the queue", lambda: server.metric('lamppost_rpc_waiting{function="deploy"}'))
+                self.fill()
+                wait_for("all servers to be unhealthy", lambda: not any(each.is_ready() for each in servers))
+                self.assert_fails(self.call(server, "new"), "REQUEST_STORE_FULL")
+            finally:
+                gate.touch()
+            self.assert_fails(running[0].result(), "STORAGE_FAILED")
+            for call in running[1:]:
+                self.assertNotIn("outcome", call.result())
+            self.assert_fails(queued.result(), "REQUEST_STORE_FULL")
+
+        self.make_room()
+        for each in servers:
+            each.wait_until_ready()
+            answer = wait_for("the outcome", lambda each=each: self.call(each, "running").get("outcome"))
+            self.assertEqual(len(answer["result"]), RESULT_BYTES)
+        wait_for("a new call", lambda: self.call(server, "new").get("outcome"))
+        self.assertEqual(runs.read_text().split(), ["running", "new"], "a rejected call must not start later")
+        self.assertIn("result", wait_for("the retry", lambda: self.call(server, "queued").get("outcome")))
+
+
+class DiskTest(FullStoreTests, unittest.TestCase):
+    def start_servers(self):
+        enter_namespace(NEW_MOUNTS)
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+        server = self.new_server()
+        server.data.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=80m", "test", server.data], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", server.data], check=True)
+        self.ballast = server.data / "ballast"
+        start(server)
+        return [server]
+
+    def fill(self):
+        subprocess.run(["cp", "/dev/zero", self.ballast], capture_output=True, check=False)
+
+    def make_room(self):
+        self.ballast.unlink()
+
+
+@unittest.skipUnless(shutil.which("etcd") and shutil.which("etcdctl"), "needs etcd and etcdctl")
+class EtcdTest(FullStoreTests, unittest.TestCase):
+    def start_servers(self):
+        self.etcd = self.enterContext(Etcd())
+        start(self.etcd)
+        servers = [self.new_server("--request-store", f"etcd://{self.etcd.address}") for _ in range(2)]
+        start(*servers)
+        return servers
+
+    def fill(self):
+        """Fills etcd with old versions of one key."""
+        put = "yes | head -c 400000 | etcdctl put ballast"
+        wait_for("the quota", lambda: "database space exceeded" in self.etcd.shell(put).stderr)
+
+    def make_room(self):
+        result = self.etcd.shell(re.search("```sh\n(.*?)```", ADVICE, re.DOTALL)[1])
+        self.assertEqual(result.returncode, 0, result.stderr)
