@@ -191,6 +191,7 @@ TEST_F(EtcdRequestStoreTest, BecomesUnusableIfEtcdIsEmptied) {
   const auto next = NewClient(options_);
   ASSERT_OK(next->Start());
   EXPECT_NE(next->store().id(), witness_->store().id());
+  EXPECT_TRUE(next->store().id().starts_with("etcd-")) << "clients rely on the prefix";
   expect_unusable();
   EXPECT_TRUE(next->Do(ScanRecords{}).records.empty());
 }

@@ -49,7 +49,8 @@ class EtcdRequestStore : public RequestStore {
   // Takes effect only if no other server has reserved counters since this one started.
   void ReleaseClockAtStop(uint64_t counter) override { last_counter_ = counter; }
   void Submit(std::vector<NumberedOperation> operations) override ABSL_LOCKS_EXCLUDED(mutex_);
-  std::string id() const override { return id_; }
+  // The prefix tells clients that other servers can share the store.
+  std::string id() const override { return "etcd-" + id_; }
   // Changes if etcd has considered this server dead.
   std::string owner() const override { return lease_.owner(); }
   // Above all counters that any of the servers has reserved.

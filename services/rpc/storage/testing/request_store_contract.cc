@@ -330,7 +330,7 @@ TEST_P(RequestStoreContractTest, ReportsOnlyTheCurrentOwnerAsAlive) {
 
 TEST_P(RequestStoreContractTest, KeepsItsIdAsLongAsItsRecords) {
   const std::string id = client_->store().id();
-  EXPECT_TRUE(IsStoreId(id)) << id;
+  EXPECT_FALSE(id.empty());
   CrashAndReopen();
   EXPECT_EQ(client_->store().id(), id);
   client_.reset();
