@@ -60,6 +60,9 @@ constexpr size_t kEnvelopeBytes = 5;              // Flags, and the length of th
 constexpr char kLastEnvelope = 2;                 // The flags of the last message, which contains the status.
 constexpr int64_t kTimeoutMsMax = 9'999'999'999;  // As the protocol allows.
 constexpr int64_t kShutdownRetryMs = 1000;
+// For a call that has succeeded, but whose short answer is an error. That answer is final, and proxies and
+// `curl --retry` would repeat the request after a status of 500 or more.
+constexpr int kUnprocessableContent = 422;
 
 struct CodeName {
   const char* name;
@@ -148,7 +151,7 @@ absl::StatusOr<std::string> ReadRequest(const ConnectMethod& connect, const Http
   // Generated clients can be newer than this server. In other requests, an unknown field is a mistake.
   options.ignore_unknown_fields = !request.Header("connect-protocol-version").empty();
   absl::StatusOr<std::string> bytes = RequestFromJson(body, *type, connect.types, options);
-  if (bytes.ok()) return bytes;
+  if (bytes.ok() || !ErrorReason(bytes.status()).empty()) return bytes;
   const absl::string_view mistake = bytes.status().message().substr(0, kMistakeBytesMax);
   return Unreadable(absl::StrCat("the request is not a valid ", type->name(), " in JSON: ",
                                  absl::StripSuffix(mistake, "."), "; its fields are ", FieldsOf(type, 1)));
@@ -341,7 +344,10 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     std::optional<uint64_t> error_clock;
     if (const std::optional<Timestamp> clock = ClockFromTrailers(*context_)) error_clock = clock->counter;
     const std::string body = connect_.short_call->Shorten(response, error_clock);
-    return {CodeOf(status).http_status, connect_.content_type, body, {}};
+    const bool has_failed =
+        status.ok() && absl::StrContains(body, R"("error":)") &&
+        nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false).contains("error");
+    return {has_failed ? kUnprocessableContent : CodeOf(status).http_status, connect_.content_type, body, {}};
   }
 
   std::string LastMessage(const grpc::Status& status) const {

@@ -11,10 +11,14 @@
 #include <google/protobuf/struct.pb.h>
 #include <google/protobuf/unknown_field_set.h>
 
+#include <cstdint>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost {
 namespace {
@@ -67,6 +71,41 @@ absl::Status CheckMembers(const SortedJson& json) {
   return absl::OkStatus();
 }
 
+// Stops at an integer literal beyond 2^53 within one member of a request. A Struct would round it. Only the
+// text shows that: after parsing, a literal beyond 64 bits looks like 1e25.
+class LargeIntegerSearch final : public nlohmann::json_sax<SortedJson> {
+ public:
+  explicit LargeIntegerSearch(std::string member) : member_(std::move(member)) {}
+
+  bool number_integer(number_integer_t number) override { return !is_inside_ || number >= -kExactMax; }
+  bool number_unsigned(number_unsigned_t number) override {
+    return !is_inside_ || number <= uint64_t{kExactMax};
+  }
+  bool number_float(number_float_t, const string_t& literal) override {
+    return !is_inside_ || literal.find_first_not_of("-0123456789") != string_t::npos;
+  }
+  bool start_object(size_t) override { return ++depth_ > 0; }
+  bool end_object() override { return depth_-- > 0; }
+  bool key(string_t& name) override {
+    if (depth_ == 1) is_inside_ = name == member_;
+    return true;
+  }
+  bool null() override { return true; }
+  bool boolean(bool) override { return true; }
+  bool string(string_t&) override { return true; }
+  bool binary(binary_t&) override { return true; }
+  bool start_array(size_t) override { return true; }
+  bool end_array() override { return true; }
+  bool parse_error(size_t, const std::string&, const SortedJson::exception&) override { return false; }
+
+ private:
+  static constexpr int64_t kExactMax = int64_t{1} << 53;
+
+  const std::string member_;
+  size_t depth_ = 0;  // Of objects.
+  bool is_inside_ = false;
+};
+
 void FillValue(const SortedJson& json, google::protobuf::Value* value);
 
 void FillStruct(const SortedJson& object, google::protobuf::Struct* message) {
@@ -91,8 +130,9 @@ void FillValue(const SortedJson& json, google::protobuf::Value* value) {
 }
 
 // Removes the fields of the type Struct from the request, and returns them in the wire format. Requests have
-// no Struct below their top level.
-absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type, SortedJson* request) {
+// no Struct below their top level. text: that of the request.
+absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type, absl::string_view text,
+                                        SortedJson* request) {
   google::protobuf::UnknownFieldSet taken;
   for (int i = 0; i < type.field_count(); ++i) {
     const google::protobuf::FieldDescriptor& field = *type.field(i);
@@ -101,6 +141,12 @@ absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type
       const auto member = request->find(name);
       if (member == request->end() || member->is_null()) continue;
       if (!member->is_object()) return absl::InvalidArgumentError(absl::StrCat(name, " must be an object"));
+      if (LargeIntegerSearch search(name); !SortedJson::sax_parse(text.begin(), text.end(), &search)) {
+        return InvalidInput(reasons::kParamsInvalid,
+                            absl::StrCat(name,
+                                         ": a whole number exceeds 2^53 and would be rounded, because "
+                                         "numbers are doubles; send it as text"));
+      }
       google::protobuf::Struct message;
       FillStruct(*member, &message);
       request->erase(member);
@@ -131,7 +177,7 @@ absl::StatusOr<std::string> RequestFromJson(absl::string_view text, const google
                                             const google::protobuf::util::JsonParseOptions& options) {
   absl::StatusOr<SortedJson> request = ParseRequestObject(text);
   if (!request.ok()) return request.status();
-  const absl::StatusOr<std::string> structs = TakeStructs(type, &*request);
+  const absl::StatusOr<std::string> structs = TakeStructs(type, text, &*request);
   if (!structs.ok()) return structs.status();
   if (absl::Status members = CheckMembers(*request); !members.ok()) return members;
   std::string bytes;

@@ -35,10 +35,14 @@ absl::StatusOr<Json> ParseShortMessage(absl::string_view text) {
   return UnreadableMessage(absl::StrCat("the message is not a JSON object: ", message.status().message()));
 }
 
+// Whether the parser may have rounded a whole number, so that two requests could get the same id.
+bool IsRounded(const Json& id) {
+  return id.is_number_float() && std::abs(id.get<double>()) >= 0x1p53;
+}
+
 // Replaces a number with its digits.
 absl::Status ExpandRequestId(Json* id) {
-  // The parser has rounded such a number, so two requests could get the same id.
-  if (id->is_number_float() && std::abs(id->get<double>()) >= 0x1p53) {
+  if (id->is_number() && (!IsExact(*id) || IsRounded(*id))) {
     return InvalidInput(reasons::kRequestIdInvalid,
                         "request_id is too large for a number; send it as a string");
   }
@@ -118,9 +122,17 @@ class ShortFunctionCall : public ShortCall {
     absl::StatusOr<Json> message = ParseShortMessage(text);
     if (!message.ok()) return message.status();
     Json& id = (*message)["request_id"];
-    if (id.is_number() || (id.is_string() && id.get_ref<std::string&>().size() <= kEchoedIdBytesMax))
+    if ((id.is_number() && !IsRounded(id)) ||
+        (id.is_string() && id.get_ref<std::string&>().size() <= kEchoedIdBytesMax))
       request_id_ = id.dump();
     if (absl::Status status = ExpandRequestId(&id); !status.ok()) return status;
+    if (const std::optional<std::string> number = FindInexactInteger(text, "params")) {
+      return InvalidInput(
+          reasons::kParamsInvalid,
+          absl::StrCat("params: the whole number ", *number,
+                       " exceeds 2^53 and would be rounded, because numbers are doubles; send it as text"));
+    }
+    message->erase("timestamp");  // Many clients send their wall clock.
 
     const Json& method = (*message)["method"];
     Json& params = (*message)["params"];

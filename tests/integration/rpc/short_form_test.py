@@ -81,6 +81,7 @@ class MessageTest(ServerTest):
         deep = json.loads('{"a":' * 40 + "1" + "}" * 40)
         for request_id, members, reason, text in [
             (None, ADD, "REQUEST_ID_MISSING", ""),
+            (2**53 + 1, ADD, "REQUEST_ID_INVALID", "as a string"),
             (10**30, ADD, "REQUEST_ID_INVALID", "as a string"),
             ("no-method", {"params": [5, 7]}, "METHOD_MISSING", ""),
             ("typo", {"method": "ad", "params": [5, 7]}, "FUNCTION_UNKNOWN", '"add"'),
@@ -95,9 +96,40 @@ class MessageTest(ServerTest):
             with self.subTest(request_id):
                 answer = self.ask(encode(request_id, **members))
                 self.assertEqual(list(answer), ["request_id", "error", "clock"])
-                self.assertEqual(answer["request_id"], 1e30 if request_id == 10**30 else request_id)
+                self.assertEqual(answer["request_id"], None if request_id == 10**30 else request_id)
                 self.assertEqual(answer["error"]["reason"], reason)
                 self.assertIn(text, answer["error"]["message"])
+
+    def test_no_number_in_params_changes_silently(self):
+        call = "lamppost.rpc.v1.FunctionService/Call"
+        for number in (2**53 + 1, -(2**53) - 1, 2**60, 10**30):
+            with self.subTest(number):
+                for params in ({"a": 1, "b": {"params": [number]}}, [number, 1]):
+                    error = self.ask(encode("rounded", method="add", params=params))["error"]
+                    self.assertEqual(error["reason"], "PARAMS_INVALID")
+                    self.assertIn(f"{number} exceeds 2^53", error["message"])
+                error = self.server.post(call, requestId="rounded", method="echo", params={"a": {}, "n": [number]})
+                self.assertEqual(error["details"][0]["debug"]["reason"], "PARAMS_INVALID")
+        params = {"n": [2**53, -(2**53), 1e30, str(10**30)]}
+        self.assertEqual(self.ask(encode("exact", method="echo", params=params))["result"], params)
+        self.assertTrue(self.server.post(call, requestId="exact", method="echo", params=params)["replayed"])
+
+    def test_a_timestamp_is_ignored(self):
+        for timestamp in (1_800_000_000_123_456_789, "2026-12-18T10:00:00", {"at": 1.5}):
+            self.assertEqual(self.ask(encode("stamped", timestamp=timestamp, **ADD))["result"], 12)
+
+    def test_a_failed_or_unknown_outcome_has_an_error_status(self):
+        self.assertEqual(self.post(encode("failed", method="sleep", params={"ms": 0, "fail": "oh"}))[0], 422)
+        self.assertEqual(self.post(encode("not-failed", method="echo", params={"error": "none"}))[0], 200)
+        self.server.json("fault", "rpc", "crash", "--times", "1")
+        crashing = encode("crashed", method="counter", params=["crashed"])
+        with self.assertRaises(ConnectionError):
+            self.post(crashing)
+        self.server.kill()
+        start(self.server)
+        status, body = self.post(crashing)
+        self.assertEqual(status, 422)
+        self.assertIn(b"SERVER_CRASHED", body)
 
     def test_the_log_names_a_request_that_cannot_be_expanded(self):
         self.ask(encode(77, method="nothing", params=[1]))
