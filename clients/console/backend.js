@@ -16,6 +16,7 @@ import {
   textOf,
   withWholeVerb,
 } from './state.js';
+import { withExponents } from './values.js';
 
 const KEYS_MAX = 20;
 const CONFLICTS_MAX = 20;
@@ -192,7 +193,7 @@ export class Backend {
   }
 
   callServer(index, method, request, timeoutMs) {
-    return this.#post(`servers/${index}/lamppost.rpc.v1.${method}`, request, timeoutMs);
+    return this.#post(`servers/${index}/lamppost.rpc.v1.${method}`, request, timeoutMs, withExponents);
   }
 
   // Returns {text} or {error} for each id of --metrics.
@@ -361,13 +362,13 @@ export class Backend {
     );
   }
 
-  async #post(path, body = {}, timeoutMs = TIMEOUT_MS) {
+  async #post(path, body = {}, timeoutMs = TIMEOUT_MS, toText = JSON.stringify) {
     const headers = {
       'content-type': 'application/json',
       'x-lamppost-token': location.hash.slice(1),
       'connect-timeout-ms': timeoutMs,
     };
-    const answer = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) }).catch(() => {
+    const answer = await fetch(path, { method: 'POST', headers, body: toText(body) }).catch(() => {
       throw Object.assign(new Error('lamppost console does not answer. Start it again, and open its new address.'), {
         isConsoleDown: true,
       });

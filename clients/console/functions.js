@@ -2,6 +2,7 @@
 import { newRequestId } from './backend.js';
 import { button, byId, card, hint, make, row, table } from './elements.js';
 import { durationOf, enumWord, shortened } from './state.js';
+import { inexactNumberOf } from './values.js';
 
 const PAGE_SIZE = 10;
 const CALL_TIMEOUT_MS = 3_600_000;
@@ -11,12 +12,16 @@ const STATES = ['QUEUED', 'RUNNING', 'DONE', 'ABORTED'].map((state) => `CALL_STA
 function parseParam(name, schema, text) {
   if (schema.type === 'string' && !schema.enum) return text;
   if (text === '') throw new Error(`Enter a value for ${name}.`);
+  let value;
   try {
-    return JSON.parse(text);
+    value = JSON.parse(text);
   } catch {
     if (!schema.type) return text;
     throw new Error(`${name} must be of the type ${schema.type}, written as JSON.`);
   }
+  const number = inexactNumberOf(text);
+  if (number) throw new Error(`${name}: ${shortened(number, 40)} exceeds 2^53 and would be rounded. Send it as text.`);
+  return value;
 }
 
 function field(method, name, schema, required) {
@@ -265,6 +270,7 @@ export class FunctionsView {
       ['params', JSON.stringify(call.params) ?? 'too large to keep'],
       ['progress', call.progress && describeProgress(call.progress)],
       ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
+      ['output', call.outcome?.error?.output],
       ['error output', call.outcome?.error?.errorOutput],
     ].filter(([, text]) => text);
     return [

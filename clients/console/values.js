@@ -13,6 +13,16 @@ function isJsonStructure(text) {
   }
 }
 
+const isLargeInteger = (token) => /^-?\d+$/.test(token) && BigInt(token.replace('-', '')) > 2n ** 53n;
+
+// Returns the first number of a JSON text that JSON.parse would turn into another whole number, or into Infinity.
+export const inexactNumberOf = (json) =>
+  json.match(TOKENS).find((token) => isLargeInteger(token) || Math.abs(Number(token)) === Infinity);
+
+// As JSON.stringify, which writes 1e20 as a whole number. Function servers would reject that.
+export const withExponents = (value) =>
+  JSON.stringify(value).replace(TOKENS, (token) => (isLargeInteger(token) ? Number(token).toExponential() : token));
+
 // Changes only white space. JSON.stringify would round large numbers and reorder members.
 function indented(json) {
   let depth = 0;

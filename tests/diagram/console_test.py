@@ -405,6 +405,14 @@ class TimelineTest(WithConsole):
             reader.play(title, steps)
         reader.click("#view-Functions")
         reader.sees("#calls tbody tr", r"counterdone2\d+ ms.*2")
+        reader.enter("#function", "add")
+        reader.enter("#param-b", "0")
+        reader.enter("#param-a", "9007199254740993")
+        reader.click("#call")
+        reader.sees("body", r"9007199254740993 exceeds 2\^53")
+        reader.enter("#param-a", "1e20")
+        reader.click("#call")
+        reader.sees("#own-call", "add: 10{20}")
 
     def test_diagram(self):
         reader = self.open()
