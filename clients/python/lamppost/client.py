@@ -9,6 +9,7 @@ from typing import AbstractSet, Any, Dict, Iterable, Iterator, List, Mapping, Na
 import grpc
 from google.protobuf import duration_pb2, json_format
 
+from lamppost.call_router import CallRouter
 from lamppost.connection import Addresses, Connection, Kind
 from lamppost.errors import ConditionFailed, FunctionFailed, NotDone, OutcomeUnknown
 from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2, types_pb2
@@ -24,9 +25,9 @@ FieldValue = Union[str, bytes]
 Value = Union[str, bytes, Mapping[str, FieldValue], AbstractSet[str]]
 
 _FOREVER_S = 1e9
+_EXACT_INTEGER_MAX = 2**53  # The numbers of functions are doubles.
 
 _STORE_METHODS = {**admin_service_pb2.DESCRIPTOR.services_by_name["AdminService"].methods_by_name, **KV_METHODS}
-_CALL = rpc.DESCRIPTOR.services_by_name["FunctionService"].methods_by_name["Call"]
 
 
 class Version(NamedTuple):
@@ -132,10 +133,10 @@ Condition = Union[If, Equals, Version, None]
 class Client:
     """Stores values in a cluster, and calls functions. Thread-safe, and usable in both processes after a fork.
 
-    nodes: lamppost-kv, as a list or as "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, in the same way; several
-    servers must share a request store. One of the two is enough. An operation goes to the first address that works, and
-    is repeated at the next one when it fails, for timeout_s at most. credentials: for TLS; see
-    docs/reference/clients.md.
+    nodes: lamppost-kv, as a list or as "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, in the same way. One of the
+    two is enough. An operation goes to the first address that works, and is repeated at the next one when it fails, for
+    timeout_s at most. A function call that may have run moves only between servers with the same request store.
+    credentials: for TLS; see docs/reference/clients.md.
 
     session: lets operations read their own writes at every node. The `session` of a single operation replaces it.
 
@@ -157,6 +158,7 @@ class Client:
         self._session = session
         self._store = Connection(nodes, credentials, timeout_s)
         self._functions = Connection(servers, credentials, timeout_s)
+        self._router = CallRouter(self._functions)
 
     def put(
         self,
@@ -479,17 +481,17 @@ class Client:
 
     def call(self, method: str, params: Optional[Mapping[str, Any]] = None, request_id: str = "") -> Any:
         """Runs a function with JSON params, at most once for a request id, and returns its result. If it may run longer
-        than timeout_s, create the Client with a larger one."""
+        than timeout_s, create the Client with a larger one. Raises ValueError for an integer beyond 2**53."""
+        _check_integers(dict(params or {}))
         request = rpc.CallRequest(method=method, request_id=request_id)
         json_format.ParseDict(dict(params or {}), request.params)
         if _from_json(request.params) != dict(params or {}):
-            raise ValueError("the params are not JSON: use text keys, lists instead of tuples, integers up to 2**53")
-        send = lambda _, link, timeout_s: link.call_slow(_CALL, request, timeout_s)
-        response = self._functions.call(Kind.FUNCTION, request, send)
-        self._functions.observe(response.clock.counter)
-        outcome = response.outcome
+            raise ValueError("the params are not JSON: use text keys, and lists instead of tuples")
+        outcome = self._router.call(request).outcome
         if outcome.HasField("error"):
-            raise FunctionFailed(outcome.error.message, outcome.error.reason, request.request_id)
+            failed = FunctionFailed(outcome.error.message, outcome.error.reason, request.request_id)
+            failed.output, failed.error_output = outcome.error.output, outcome.error.error_output
+            raise failed
         if outcome.HasField("unknown"):
             reason = _name_of(rpc.UnknownOutcomeReason, outcome.unknown.reason)
             raise OutcomeUnknown(outcome.unknown.message, reason, request.request_id)
@@ -635,12 +637,21 @@ def _version_if_changed(response: Any) -> Optional[Version]:
     return _version(response.version) if response.HasField("version") else None
 
 
+def _check_integers(value: Any) -> None:
+    if isinstance(value, (dict, list)):
+        for item in value.values() if isinstance(value, dict) else value:
+            _check_integers(item)
+    elif isinstance(value, int) and abs(value) > _EXACT_INTEGER_MAX:
+        raise ValueError("the params have an integer beyond 2**53, which could be rounded; send it as text")
+
+
 def _from_json(message: Any) -> Any:
     def convert(value: Any) -> Any:  # JSON has one kind of number: 3, not 3.0.
         if isinstance(value, dict):
             return {key: convert(item) for key, item in value.items()}
         if isinstance(value, list):
             return [convert(item) for item in value]
-        return int(value) if isinstance(value, float) and value.is_integer() else value
+        is_integer = isinstance(value, float) and value.is_integer() and abs(value) <= _EXACT_INTEGER_MAX
+        return int(value) if is_integer else value
 
     return convert(json_format.MessageToDict(message))

@@ -14,7 +14,15 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from lamppost import request_ids
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
-from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Failure, Interruption, OtherNode
+from lamppost.failure import (
+    CONDITION_FAILED,
+    REPLICAS_PENDING,
+    Failure,
+    Interruption,
+    NoFunctions,
+    OtherNode,
+    OtherStore,
+)
 from lamppost.fork import GUARD
 from lamppost.link import Address, Link
 from lamppost.server import Server
@@ -43,7 +51,7 @@ class Kind(enum.Enum):
     REWATCH   as WATCH; continues a watch whose stream has broken
     WRITE     on a new link          2 s                   tries the same server once more, then the others
     ONCE      after 0.1 s of quiet   2 s                   tries only the same node, at any address
-    FUNCTION  after 0.1 s of quiet   none                  tries the same server while it is reachable
+    FUNCTION  after 0.1 s of quiet   none                  tries the same server while it is reachable; see call_router
 
     ONCE is a write that must not run twice, because it has an increment or a condition.
 
@@ -149,7 +157,7 @@ class _Operation:
             if failure.is_server_fault and len(self._servers) == 1 and not self._knows_shape:
                 self._ask_others_for_shape(server)
             # REPLICAS_PENDING proves the write done, whatever follows. A ONCE is decided at its own node.
-            is_other_node = isinstance(failure, OtherNode) or failure.is_from_witness
+            is_other_node = isinstance(failure, (OtherNode, OtherStore)) or failure.is_from_witness
             is_elsewhere = is_other_node or (self._counts_at and server not in self._may_be_done_at)
             if deciding is None or not (deciding.reason == REPLICAS_PENDING or is_elsewhere):
                 deciding, deciding_server = failure, server
@@ -276,6 +284,8 @@ class _Operation:
             self._connection.observe(failure.server_clock.counter)
         if failure.is_from_pair:
             self._note_pair()
+        if isinstance(failure, NoFunctions) and self._given_id:
+            self._may_be_done_at.discard(server)
         self._witnesses.discard(server)
         if failure.is_from_witness:
             self._witnesses.add(server)
@@ -325,6 +335,8 @@ class _Operation:
     def _may_pass(self, failure: Failure) -> bool:
         if failure.is_from_witness:
             return not self._has_only_witnesses()
+        if isinstance(failure, NoFunctions):
+            return bool(self._may_be_done_at)  # The call waits for the server that may have run it.
         if failure.is_temporary or self._kind != Kind.REWATCH:
             return failure.is_temporary
         # While a name is out of date, it can lead to a node of another cluster, which rejects the session or the caller.

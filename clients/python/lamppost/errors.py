@@ -59,3 +59,7 @@ class ReplicasPending(Error):
 
 class FunctionFailed(Error):
     """The function has run and reported a failure. A repetition with the same request_id returns the same one."""
+
+    # The ends of a program's standard output and standard error.
+    output = ""
+    error_output = ""

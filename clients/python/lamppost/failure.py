@@ -17,6 +17,7 @@ NO_ANSWER = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 CONDITION_FAILED = "CONDITION_FAILED"
 NODE_IS_WITNESS = "NODE_IS_WITNESS"
 REPLICAS_PENDING = "REPLICAS_PENDING"
+REQUEST_STORE_MISMATCH = "REQUEST_STORE_MISMATCH"
 
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
@@ -88,6 +89,11 @@ class Failure(Exception):
         return self.is_link_fault and (self.code not in NO_ANSWER or "header with status" in str(self))
 
     @property
+    def is_missing_method(self) -> bool:
+        """Another kind of gRPC server has answered."""
+        return self.code == Code.UNIMPLEMENTED and not self.reason and "header with status" not in str(self)
+
+    @property
     def is_server_fault(self) -> bool:
         """Other operations should avoid the server."""
         return self.is_link_fault or self.code == Code.UNAVAILABLE or self.reason in _ONLY_HERE
@@ -157,3 +163,32 @@ class OtherNode(Failure):
     def __init__(self, wanted_id: str) -> None:
         message = f"the write may have run at node {wanted_id}, but no address of this client leads there"
         super().__init__(Code.UNAVAILABLE, message, was_sent=False)
+
+
+class OtherStore(Failure):
+    """A function call was not sent, because it may have run in another request store."""
+
+    is_server_fault = is_link_fault = False
+
+    def __init__(self, message: str) -> None:
+        super().__init__(Code.UNAVAILABLE, message, was_sent=False)
+
+
+class StoreReplaced(Failure):
+    """A function server has run nothing, because it has restarted with another request store."""
+
+    is_server_fault = False
+
+    def __init__(self, address: str) -> None:
+        super().__init__(Code.UNAVAILABLE, f"{address} has another request store than before", was_sent=False)
+        self.reason = REQUEST_STORE_MISMATCH
+
+
+class NoFunctions(Failure):
+    """A function call has reached another kind of server."""
+
+    is_temporary = False
+
+    def __init__(self, address: str) -> None:
+        message = f"the server at {address} is not a lamppost-rpc; pass key-value nodes as nodes=…, not as servers=…"
+        super().__init__(Code.UNIMPLEMENTED, message, was_sent=False)

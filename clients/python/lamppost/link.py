@@ -74,6 +74,13 @@ class Link:
         self.node_id = ""
         self.is_pair: Optional[bool] = None  # None until identify has got an answer.
         self.has_witness = False
+        self.store_id = ""  # Of a function server's request store, once it is known.
+
+    @property
+    def has_several_ips(self) -> bool:
+        """The next link may lead to another server. A single one can have an IPv4 and an IPv6 address."""
+        ips = self._ips
+        return len(ips) > len({":" in ip for ip in ips})
 
     @property
     def is_full(self) -> bool:

@@ -1,5 +1,7 @@
 """Tests the calls of the Python client with real servers. failure_test.py lets those servers fail."""
 
+import concurrent.futures
+import json
 import math
 import random
 import time
@@ -9,7 +11,7 @@ import grpc
 
 import lamppost
 from servers import ServerTest, SharedPairTest
-from tests.support.nodes import PROGRAMS, FunctionServer, Node, temporary_folder, wait_for
+from tests.support.nodes import PROGRAMS, FunctionServer, Node, start, temporary_folder, wait_for
 
 HOUR_S = 3600
 
@@ -336,6 +338,68 @@ class FunctionsTest(ServerTest):
         with self.assertRaises(lamppost.NotDone) as caught:
             self.client.call("add", {"a": 3, "b": 4}, request_id="first")
         self.assertEqual(caught.exception.reason, "REQUEST_ID_REUSED")
+
+    def test_no_number_changes_silently(self):
+        for number in (2**53 + 1, 2**60, -(10**400)):
+            with self.assertRaisesRegex(ValueError, "as text"):
+                self.client.call("echo", {"ids": [number]})
+        self.assertEqual(repr(self.client.call("echo", {"n": [2**53, 1e23]})), "{'n': [9007199254740992, 1e+23]}")
+
+    def test_a_key_value_node_is_named_as_the_mistake(self):
+        node = self.start(Node("A"))
+        self.connect(node).get("ready")
+        for request_id in ("", "own"):
+            with self.assertRaisesRegex(lamppost.NotDone, f"{node.address} is not a lamppost-rpc.*1 attempt"):
+                self.make_client(servers=node.address).call("echo", request_id=request_id)
+        PROGRAMS.run("--server", node.address, "call", "echo", "--request-id", "own", exit_codes=(3,))
+
+
+class RequestStoresTest(ServerTest):
+    """Two function servers, each with a store of its own."""
+
+    def start_servers(self, *options):
+        folder = self.enterContext(temporary_folder())
+        self.runs = self.enterContext(temporary_folder()) / "runs"
+        self.runs.touch()
+        # The first run lasts until its server dies.
+        script = f"test -s {self.runs}; was_run=$?; echo run >>{self.runs}; test $was_run = 0 || sleep 600"
+        for name, command in {"pay": script, "fail": "echo step; echo why >&2; false"}.items():
+            (folder / f"{name}.json").write_text(json.dumps({"command": ["sh", "-c", command], "result": "text"}))
+        self.a, self.b = (self.enterContext(FunctionServer("--functions-dir", folder, *options)) for _ in "ab")
+        start(self.a, self.b)
+        self.client = self.make_client(servers=[self.a.address, self.b.address])
+
+    def test_a_call_that_may_have_run_waits_for_its_store(self):
+        self.start_servers()
+        with concurrent.futures.ThreadPoolExecutor() as threads, self.assertLogs("lamppost") as log:
+            call = threads.submit(self.client.call, "pay")
+            wait_for("the run", self.runs.read_text)
+            self.a.kill()
+            wait_for("a retry", lambda: call.done() or any("another request store" in line for line in log.output))
+            self.a.start()
+            self.assertEqual(getattr(call.exception(), "reason", ""), "SERVER_CRASHED")
+        self.a.kill()
+        with self.assertRaises(lamppost.OutcomeUnknown):
+            stranger = self.make_client(servers=[self.b.address, self.a.address], timeout_s=0.5)
+            stranger.call("pay", request_id=call.exception().request_id)
+        self.assertEqual(self.runs.read_text(), "run\n")
+        self.assertEqual(self.client.call("add", {"a": 1, "b": 2}), 3, "a new call may go anywhere")
+
+    def test_the_callers_id_goes_to_the_store_that_knows_it(self):
+        self.start_servers()
+        with self.assertRaises(lamppost.FunctionFailed):
+            self.make_client(servers=self.b.address).call("fail", request_id="old")
+        with self.assertRaises(lamppost.FunctionFailed) as caught:
+            self.client.call("fail", request_id="old")
+        self.assertEqual((caught.exception.output, caught.exception.error_output), ("step\n", "why\n"))
+        self.assertEqual(self.a.cli("calls", "-o", "raw"), "")
+
+    def test_a_client_survives_a_new_store(self):
+        self.start_servers("--request-store", "memory")
+        for request_id in ("", "", "own"):
+            self.assertEqual(self.client.call("add", {"a": 1, "b": 2}, request_id), 3)
+            self.a.kill()
+            start(self.a)
 
 
 if __name__ == "__main__":

@@ -79,8 +79,10 @@ class HangingServerTest(ServerTest):
         calls = [PROGRAMS.cli, "--server", second.address, "calls"]
         self.assertNotIn("sleep", subprocess.run(calls, check=True, capture_output=True, text=True).stdout)
 
-        threading.Timer(0.2, second.freeze).start()
-        client.call("sleep", {"ms": 400})
+        same_store = self.behind_proxy(second)
+        second.loses_responses_after = b"sleep"
+        self.make_client(servers=[second.address, first.address, same_store.address]).call("sleep", {"ms": 1})
+        self.assertEqual(len(first.cli("calls", "--method", "sleep", "-o", "raw").split()), 1)
 
 
 class FailingProxy(grpc.GenericRpcHandler):
