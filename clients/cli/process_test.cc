@@ -97,7 +97,10 @@ class NamedPipe {
 TEST(ProcessTest, PrintsARetryCommandIfASignalInterruptsACall) {
   for (const int signal : {SIGINT, SIGTERM}) {
     client::FakeFunctionServer server("A");
-    RunningLamppost call({"--server", server.address(), "call", "wait", "a=1", "--attempt-timeout", "50s"});
+    client::FakeFunctionServer other("B");  // Has another request store, so the command must not name it.
+    other.SetHealth(ServingState::kNotServing);
+    RunningLamppost call({"--server", server.address() + "," + other.address(), "call", "wait", "a=1",
+                          "--attempt-timeout", "50s"});
     ASSERT_OK(WaitFor("the call", kPatience, [&] { return !server.service().seen().empty(); }));
     const std::string id = server.service().seen()[0].request_id;
     EXPECT_EQ(call.SignalAndWait(signal), 4);

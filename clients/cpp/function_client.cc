@@ -111,7 +111,7 @@ struct FunctionClient::Started {
   CallSpec spec;
   int64_t started_ms = 0;
   std::optional<int64_t> deadline_ms;  // On environment_.time.
-  std::string server;                  // For the next attempt; see CallPlan.
+  CallRoute route;
 };
 
 FunctionClient::FunctionClient(FunctionClientOptions options, FunctionEnvironment environment)
@@ -151,21 +151,65 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
   started->spec.request_id = request->request_id();
   started->spec.timeout_ms = call.timeout_ms ? call.timeout_ms : options_.timeout_ms;
   started->spec.noun = "call";
+  if (!call.request_id.empty()) started->route = {true, StoreOfUnknownCall(request->request_id())};
   started->started_ms = environment_.time->NowMs();
   if (started->spec.timeout_ms) started->deadline_ms = started->started_ms + *started->spec.timeout_ms;
   if (call.on_request_id) call.on_request_id(started->spec.request_id);
   return absl::OkStatus();
 }
 
+void FunctionClient::RememberUnknownCall(const std::string& request_id, const std::string& store_id) {
+  if (store_id.empty() || !StoreOfUnknownCall(request_id).empty()) return;
+  std::lock_guard<std::mutex> lock(mutex_);
+  if (unknown_calls_.size() == kUnknownCallsMax) unknown_calls_.pop_front();
+  unknown_calls_.emplace_back(request_id, store_id);
+}
+
+std::string FunctionClient::StoreOfUnknownCall(const std::string& request_id) {
+  std::lock_guard<std::mutex> lock(mutex_);
+  for (const auto& [id, store_id] : unknown_calls_) {
+    if (id == request_id) return store_id;
+  }
+  return "";
+}
+
 template <typename Request>
-CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, Started* started,
-                            Connection::Attempt attempt) {
-  const auto attempt_and_stay = [&](size_t node, uint64_t clock, int64_t timeout_ms) {
-    AttemptEnd end = attempt(node, clock, timeout_ms);
-    started->server = IsUnanswered(end.status) ? end.server : "";
-    return end;
+AttemptEnd FunctionClient::Attempt(const FunctionCallOptions& call, Request* request, Started* started,
+                                   Send send, uint64_t clock, int64_t timeout_ms) {
+  const int64_t end_ms = environment_.time->NowMs() + timeout_ms;
+  const auto left_ms = [&] { return std::max<int64_t>(1, end_ms - environment_.time->NowMs()); };
+  CallRoute& route = started->route;
+  // A server that has restarted with another store rejects the old id. That alone does not cost an attempt.
+  for (bool is_first = true;; is_first = false) {
+    const absl::StatusOr<Destination> destination =
+        stub_->Choose(request->request_id(), route, is_first ? timeout_ms : left_ms());
+    route.server.clear();
+    if (!destination.ok()) {
+      const bool is_rejection = IsAdmissionError(destination.status().code());
+      return {destination.status(), is_rejection ? Reach::kSent : Reach::kNotSent};
+    }
+    const std::string& store_id = destination->store_id;
+    if (call.on_retry_servers && store_id != request->request_store_id())
+      call.on_retry_servers(stub_->ServersOf(store_id));
+    request->set_request_store_id(store_id);
+    AttemptEnd end = send(clock, CallPlan{left_ms(), destination->server});
+    if (ErrorReason(end.status) != reasons::kRequestStoreMismatch) {
+      if (route.may_have_run || EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone)
+        route = {true, store_id, IsUnanswered(end.status) ? end.server : ""};
+      return end;
+    }
+    end.status =
+        MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch, end.status.message());
+    if (!is_first) return end;
+  }
+}
+
+template <typename Request>
+CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, Started* started, Send send) {
+  const auto attempt = [&](size_t, uint64_t clock, int64_t timeout_ms) {
+    return Attempt(call, request, started, send, clock, timeout_ms);
   };
-  CallEnd end = connection_.Call(started->spec, attempt_and_stay);
+  CallEnd end = connection_.Call(started->spec, attempt);
   const bool is_new = started->spec.kind == CallKind::kRepeatableWrite;
   if (!is_new || end.outcome != Outcome::kFailed || !IsRefusedForItsTime(end.status)) return end;
   started->spec.request_id = rpc::ToString(*rpc::ParseRequestId(MintRequestId()));  // Without a time.
@@ -175,7 +219,8 @@ CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, S
   }
   if (call.on_request_id) call.on_request_id(started->spec.request_id);
   const int attempts = end.attempts;
-  end = connection_.Call(started->spec, attempt_and_stay);
+  request->clear_request_store_id();  // So that on_retry_servers follows.
+  end = connection_.Call(started->spec, attempt);
   end.attempts += attempts;
   return end;
 }
@@ -202,6 +247,10 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   } else {
     result.outcome = end.outcome == Outcome::kUnknown ? CallOutcome::kUnknown : CallOutcome::kFailed;
   }
+  if (!result.status.ok() && result.outcome == CallOutcome::kUnknown) {
+    RememberUnknownCall(result.request_id, started.route.store_id);
+    result.retry_servers = stub_->ServersOf(started.route.store_id);
+  }
   return result;
 }
 
@@ -221,10 +270,10 @@ FunctionCallResult FunctionClient::Call(absl::string_view method, google::protob
     return Refused(std::move(status), call);
   }
   started.spec.method = "Call";
-  CallEnd end = Run(call, &request, &started, [&](size_t, uint64_t clock, int64_t timeout_ms) {
+  CallEnd end = Run(call, &request, &started, [&](uint64_t clock, const CallPlan& plan) {
     request.mutable_clock()->set_counter(clock);
     response.Clear();
-    return stub_->Call(request, CallPlan{timeout_ms, started.server}, &response);
+    return stub_->Call(request, plan, &response);
   });
   return End(started, std::move(end), &response);
 }
@@ -245,10 +294,10 @@ FunctionCallResult FunctionClient::CallStream(absl::string_view method, google::
     return Refused(std::move(status), call);
   }
   started.spec.method = "CallStream";
-  CallEnd end = Run(call, &request, &started, [&](size_t, uint64_t clock, int64_t timeout_ms) {
+  CallEnd end = Run(call, &request, &started, [&](uint64_t clock, const CallPlan& attempt) {
     request.mutable_clock()->set_counter(clock);
     response.Clear();
-    StreamPlan plan{timeout_ms, std::nullopt, started.server};
+    StreamPlan plan{attempt.timeout_ms, std::nullopt, attempt.server};
     if (started.deadline_ms) {
       plan.timeout_ms = std::max<int64_t>(1, *started.deadline_ms - environment_.time->NowMs());
     }

@@ -12,6 +12,8 @@
 // rejects its time because a clock is wrong, nothing has run, and the client continues with a random id. The
 // client keeps a Lamport clock over all attempts.
 //
+// A call that may have run moves only between servers with the same request store; see call_router.h.
+//
 // Thread-safe. Calls block and do not throw.
 #ifndef LAMPPOST_CLIENTS_CPP_FUNCTION_CLIENT_H_
 #define LAMPPOST_CLIENTS_CPP_FUNCTION_CLIENT_H_
@@ -20,13 +22,16 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "clients/cpp/function_stub.h"
@@ -50,9 +55,9 @@ inline RetryOptions FunctionRetryOptions() {
 struct FunctionClientOptions {
   // Null: plain text. services/security/tls.h creates them.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  // Equivalent servers; at least one. Each call goes to the next connected and healthy one, and stays there
-  // while that server works on it. A dns:/// address must be the only one and stands for all servers behind
-  // that name.
+  // Servers with the same functions; at least one. Each call goes to the next connected and healthy one, and
+  // stays there while that server works on it. A dns:/// address must be the only one and stands for all
+  // servers behind that name.
   std::vector<Address> servers;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 30'000;
@@ -79,6 +84,9 @@ struct FunctionCallOptions {
   // with this id. Called again if a server rejects the time of a generated id and the client continues with
   // another one. The callback must not use the client.
   std::function<void(const std::string& request_id)> on_request_id = {};
+  // With several servers: called in the same way before an attempt is sent to another request store, with
+  // the value that FunctionCallResult::retry_servers would then have.
+  std::function<void(const std::vector<Address>& servers)> on_retry_servers = {};
 };
 
 // Generates request ids: UUIDs of version 7 (RFC 9562), which begin with their creation time. Thread-safe.
@@ -118,10 +126,14 @@ struct FunctionCallResult {
   std::string request_id;  // Also for failed calls. Unchanged if it was invalid.
   std::string server;      // host:port of the server that answered last, or of all servers that were tried.
   int attempts = 0;
-  int64_t elapsed_ms = 0;     // Duration of the whole call.
-  rpc::v1::Outcome answer;    // Valid if status.ok(): a result, an error or unknown.
+  int64_t elapsed_ms = 0;  // Duration of the whole call.
+  // Valid if status.ok(): a result, an error or unknown. An error has the end of a program's output.
+  rpc::v1::Outcome answer;
   uint64_t server_clock = 0;  // From the answer.
   bool replayed = false;      // The outcome comes from an earlier call.
+  // For kUnknown with an error: the servers that another client may use for a retry, because they have the
+  // request store in which the call may have run. Empty if that store is gone.
+  std::vector<Address> retry_servers;
 
   bool ok() const { return outcome == CallOutcome::kResult; }
   // The result for kResult; otherwise null.
@@ -163,8 +175,8 @@ class FunctionClient {
   FunctionCallResult CallStream(absl::string_view method, google::protobuf::Struct params,
                                 ProgressFn on_progress, const FunctionCallOptions& call = {});
 
-  // Looks up a call by its request id. Fails with NOT_FOUND (REQUEST_ID_UNKNOWN) if the server has no record
-  // of it.
+  // Looks up a call by its request id. Fails with NOT_FOUND (REQUEST_ID_UNKNOWN) if every server says that it
+  // has no record of it.
   InquiryResult<rpc::v1::GetCallResponse> GetCall(absl::string_view request_id,
                                                   const FunctionCallOptions& call = {});
   InquiryResult<rpc::v1::ListFunctionsResponse> ListFunctions(const FunctionCallOptions& call = {});
@@ -184,14 +196,21 @@ class FunctionClient {
 
  private:
   struct Started;
+  // Sends the request with this clock.
+  using Send = absl::FunctionRef<AttemptEnd(uint64_t clock, const CallPlan& plan)>;
+
+  static constexpr size_t kUnknownCallsMax = 1000;
 
   template <typename Request>
   absl::Status Begin(absl::string_view method, google::protobuf::Struct params,
                      const FunctionCallOptions& call, Request* request, Started* started);
   // Makes attempts until one succeeds, a retry is pointless, or the time is up.
   template <typename Request>
-  CallEnd Run(const FunctionCallOptions& call, Request* request, Started* started,
-              Connection::Attempt attempt);
+  CallEnd Run(const FunctionCallOptions& call, Request* request, Started* started, Send send);
+  // Chooses a server, and sends the request there.
+  template <typename Request>
+  AttemptEnd Attempt(const FunctionCallOptions& call, Request* request, Started* started, Send send,
+                     uint64_t clock, int64_t timeout_ms);
   template <typename Response>
   FunctionCallResult End(const Started& started, CallEnd end, Response* response);
   template <typename Request, typename Response>
@@ -199,6 +218,9 @@ class FunctionClient {
                                   AttemptEnd (FunctionStub::*stub_method)(const Request&, int64_t, Response*),
                                   Request request, const FunctionCallOptions& call);
   FunctionCallResult Refused(absl::Status status, const FunctionCallOptions& call) const;
+  void RememberUnknownCall(const std::string& request_id, const std::string& store_id);
+  // Returns an empty string if unknown_calls_ lacks the request id.
+  std::string StoreOfUnknownCall(const std::string& request_id);
 
   const FunctionEnvironment environment_;
   const FunctionClientOptions options_;
@@ -206,6 +228,9 @@ class FunctionClient {
   const std::unique_ptr<FunctionStub> stub_;
   UuidV7Minter minter_;
   Connection connection_;
+  std::mutex mutex_;
+  // The request ids and stores of the latest calls with an unknown outcome. Guarded by mutex_.
+  std::deque<std::pair<std::string, std::string>> unknown_calls_;
 };
 
 }  // namespace lamppost::client

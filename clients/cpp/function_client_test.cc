@@ -2,6 +2,7 @@
 #include "clients/cpp/function_client.h"
 
 #include <gmock/gmock.h>
+#include <grpcpp/server_builder.h>
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -258,6 +259,150 @@ TEST(FunctionClientGrpcTest, RunsConcurrentCallsExactlyOnce) {
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(done.load(), 160);
   EXPECT_EQ(functions->runs(), 160);
+}
+
+TEST(FunctionClientGrpcTest, FailsAtOnceAtAKeyValueNode) {
+  HealthService health;  // As that of a node, it does not know the service for functions.
+  int port = 0;
+  grpc::ServerBuilder builder;
+  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
+  builder.RegisterService(&health);
+  const std::unique_ptr<grpc::Server> node = builder.BuildAndStart();
+  const std::string address = "127.0.0.1:" + std::to_string(port);
+  for (const auto& servers : {std::vector{address}, std::vector{address, DeadAddress()}}) {
+    const FunctionCallResult result = FunctionClient(PatientOptions(servers)).Call("echo", Json::object());
+    EXPECT_EQ(result.outcome, CallOutcome::kFailed);
+    EXPECT_EQ(result.attempts, 1);
+    EXPECT_THAT(std::string(result.status.message()),
+                ::testing::HasSubstr(address + " is not a lamppost-rpc"));
+  }
+  health.Shutdown();
+}
+
+// The first server starts alone, so that it gets the first call.
+class RequestStoresTest : public ::testing::Test {
+ protected:
+  using Store = std::shared_ptr<FakeFunctions>;
+
+  void Start(const Store& first, const Store& second) {
+    a_ = std::make_unique<FakeFunctionServer>("A", first);
+    b_ = std::make_unique<FakeFunctionServer>("B", second);
+    options_ = PatientOptions({a_->address(), b_->address()});
+    options_.retry.budget_tokens_max = kNoRetryBudget;
+    options_.retry.backoff_max_ms = 100;
+  }
+  void Restart(std::unique_ptr<FakeFunctionServer>* server, const Store& store) {
+    const int port = (*server)->port();
+    server->reset();
+    *server = std::make_unique<FakeFunctionServer>("restarted", store, port);
+  }
+  // Calls "wait" at the first server, which stops during the run. Then runs `afterwards`.
+  FunctionCallResult CallAndStop(
+      FunctionClient* client, const std::function<void()>& afterwards = [] {}) {
+    FunctionCallResult result;
+    std::thread caller([&] { result = client->Call("wait", Json::object()); });
+    EXPECT_TRUE(Eventually([&] {
+      const std::vector<SeenCall> seen = a_->service().seen();
+      return !seen.empty() && store_->IsRunning(seen[0].request_id);
+    }));
+    b_->SetHealth(ServingState::kServing);
+    a_->Stop();
+    store_->Release();
+    afterwards();
+    caller.join();
+    return result;
+  }
+  static FunctionCallResult Repeat(FunctionClient* client, const std::string& request_id) {
+    return client->Call("count", Json::object(), {std::nullopt, request_id});
+  }
+
+  const Store store_ = std::make_shared<FakeFunctions>();
+  const Store other_ = std::make_shared<FakeFunctions>();
+  std::unique_ptr<FakeFunctionServer> a_;
+  std::unique_ptr<FakeFunctionServer> b_;
+  FunctionClientOptions options_;
+};
+
+TEST_F(RequestStoresTest, ACallThatMayHaveRunNeverReachesAnotherStore) {
+  Start(store_, other_);
+  b_->SetHealth(ServingState::kNotServing);
+  options_.retry.attempts_max = 6;
+  FunctionClient client(options_);
+  const FunctionCallResult lost = CallAndStop(&client);
+  EXPECT_EQ(lost.outcome, CallOutcome::kUnknown) << lost.status;
+  ASSERT_EQ(lost.retry_servers.size(), 1u);
+  EXPECT_EQ(lost.retry_servers[0].HostPort(), a_->address());
+  FunctionClient stranger(options_);
+  EXPECT_EQ(Repeat(&stranger, lost.request_id).outcome, CallOutcome::kUnknown);
+  Restart(&a_, other_);
+  EXPECT_EQ(Repeat(&client, lost.request_id).outcome, CallOutcome::kUnknown);
+  EXPECT_EQ(other_->runs(), 0);
+  EXPECT_TRUE(b_->service().seen().empty());
+}
+
+TEST_F(RequestStoresTest, ACallWaitsForTheReturnOfItsStore) {
+  Start(store_, other_);
+  b_->SetHealth(ServingState::kNotServing);
+  FunctionClient client(options_);
+  const FunctionCallResult result = CallAndStop(&client, [&] { Restart(&a_, store_); });
+  EXPECT_TRUE(result.replayed) << result.status;
+  EXPECT_TRUE(b_->service().seen().empty());
+}
+
+TEST_F(RequestStoresTest, ACallMovesBetweenServersOfOneStore) {
+  Start(store_, store_);
+  b_->SetHealth(ServingState::kNotServing);
+  FunctionClient client(options_);
+  const FunctionCallResult result = CallAndStop(&client);
+  EXPECT_TRUE(result.ok()) << result.status;
+  EXPECT_EQ(store_->runs(), 1);
+}
+
+TEST_F(RequestStoresTest, ACallThatHasNotStartedMovesToAnyStore) {
+  Start(store_, other_);
+  FunctionClient client(options_);
+  std::set<std::string> servers;
+  ASSERT_TRUE(Eventually([&] {
+    servers.insert(client.Call("echo", Json::object()).server);
+    return servers.size() == 2;
+  }));
+  for (int i = 0; i < 100; ++i)
+    a_->service().RefuseNext(MakeError(absl::StatusCode::kUnavailable, "RUN_NOT_STARTED", "no descriptors"));
+  for (int i = 0; i < 2; ++i) EXPECT_EQ(client.Call("echo", Json::object()).server, b_->address());
+}
+
+TEST_F(RequestStoresTest, AClientSurvivesNewStores) {
+  Start(store_, other_);
+  FunctionClient client(options_);
+  for (const std::string request_id : {"first", "second", "", ""}) {
+    const FunctionCallResult result = Repeat(&client, request_id);
+    EXPECT_TRUE(result.ok()) << result.status;
+    Restart(&a_, std::make_shared<FakeFunctions>());
+    Restart(&b_, std::make_shared<FakeFunctions>());
+    // Otherwise a call could be sent on a connection that has not yet noticed its end.
+    EXPECT_TRUE(client.ListFunctions().ok());
+    EXPECT_EQ(ErrorReason(client.GetCall("none").status), "REQUEST_ID_UNKNOWN");
+  }
+}
+
+TEST_F(RequestStoresTest, TheCallersIdGoesToTheStoreThatKnowsItOrElseToTheFirst) {
+  Start(store_, other_);
+  FunctionClient only_b(PatientOptions({b_->address()}));
+  ASSERT_TRUE(Repeat(&only_b, "old").ok());
+  FunctionClient client(options_);
+  for (const std::string request_id : {"new-1", "new-2"}) {
+    EXPECT_TRUE(Repeat(&client, "old").replayed);
+    EXPECT_EQ(client.GetCall("old").server, b_->address());
+    EXPECT_EQ(Repeat(&client, request_id).server, a_->address());
+  }
+}
+
+TEST_F(RequestStoresTest, TheCallersIdDoesNotWaitForADeadServerBesideEtcd) {
+  const Store etcd = std::make_shared<FakeFunctions>("etcd");
+  Start(etcd, etcd);
+  a_->Stop();
+  FunctionClient client(options_);
+  EXPECT_TRUE(Repeat(&client, "nightly").ok());
 }
 
 }  // namespace

@@ -14,6 +14,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
+#include "clients/cpp/call_router.h"
 #include "clients/cpp/grpc_stubs.h"
 #include "clients/cpp/retry.h"
 #include "clients/cpp/server_pool.h"
@@ -27,22 +28,6 @@ namespace {
 
 using rpc::v1::FaultService;
 using rpc::v1::FunctionService;
-using Deadline = std::chrono::system_clock::time_point;
-
-// A server that runs a call counts as hanging if it accepts no connection within this time.
-constexpr std::chrono::milliseconds kReconnectMax{2000};
-// Short, because the server may end a run soon after its last caller has left.
-constexpr std::chrono::milliseconds kInquiryMax{500};
-
-// As EndOf, with the name of the server. Tells the pool how the RPC has ended.
-template <typename Response>
-AttemptEnd EndAtServer(ServerPool* pool, const ServerStubs& server, const grpc::Status& status,
-                       const grpc::ClientContext& context, const Response& response) {
-  AttemptEnd end = EndOf(status, context, response);
-  end.server = server.name.empty() ? ServerOfPeer(context.peer()) : server.name;
-  pool->OnEnd(server, end.status);
-  return end;
-}
 
 class GrpcFunctionStub final : public FunctionStub {
  public:
@@ -50,23 +35,21 @@ class GrpcFunctionStub final : public FunctionStub {
                    const std::shared_ptr<grpc::ChannelCredentials>& credentials)
       : pool_(servers, credentials) {}
 
+  absl::StatusOr<Destination> Choose(const std::string& request_id, const CallRoute& route,
+                                     int64_t timeout_ms) override {
+    return router_.Choose(request_id, route, timeout_ms);
+  }
+  std::vector<Address> ServersOf(const std::string& store_id) override { return router_.ServersOf(store_id); }
+
   AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                   rpc::v1::CallResponse* response) override {
-    const Deadline deadline = DeadlineIn(plan.timeout_ms);
-    const auto stubs = StubsFor(request.request_id(), plan.server, deadline, plan.timeout_ms);
-    if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
-    grpc::ClientContext context;
-    context.set_deadline(deadline);
-    const grpc::Status status = (*stubs)->functions->Call(&context, request, response);
-    return EndAtServer(&pool_, **stubs, status, context, *response);
+    return InvokeAt(plan.server, &ServerStubs::functions, &FunctionService::Stub::Call, request,
+                    DeadlineIn(plan.timeout_ms), response);
   }
 
   AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
                         const ProgressFn& on_progress, rpc::v1::CallStreamResponse* response) override {
-    const auto stubs = StubsFor(request.request_id(), plan.server, DeadlineIn(plan.silence_timeout_ms),
-                                plan.silence_timeout_ms);
-    if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
-    StreamReader<rpc::v1::CallStreamResponse> reader((*stubs)->functions.get(),
+    StreamReader<rpc::v1::CallStreamResponse> reader(plan.server->functions.get(),
                                                      &FunctionService::Stub::AsyncCallStream, request,
                                                      plan.silence_timeout_ms, plan.timeout_ms);
     rpc::v1::CallStreamResponse message;
@@ -88,14 +71,16 @@ class GrpcFunctionStub final : public FunctionStub {
     } else if (status.ok()) {
       status = grpc::Status(grpc::StatusCode::UNAVAILABLE, "the stream ended without an outcome");
     }
-    AttemptEnd end = EndAtServer(&pool_, **stubs, status, reader.context(), *response);
+    AttemptEnd end = EndAtServer(*plan.server, status, reader.context(), *response);
     end.server_clock = std::max(end.server_clock, newest_clock);
     return end;
   }
 
   AttemptEnd GetCall(const rpc::v1::GetCallRequest& request, int64_t timeout_ms,
                      rpc::v1::GetCallResponse* response) override {
-    return Invoke(&ServerStubs::functions, &FunctionService::Stub::GetCall, request, timeout_ms, response);
+    const ServerPool::Deadline deadline = DeadlineIn(timeout_ms);
+    return InvokeAt(router_.Search(request.request_id(), timeout_ms), &ServerStubs::functions,
+                    &FunctionService::Stub::GetCall, request, deadline, response);
   }
   AttemptEnd ListCalls(const rpc::v1::ListCallsRequest& request, int64_t timeout_ms,
                        rpc::v1::ListCallsResponse* response) override {
@@ -120,47 +105,41 @@ class GrpcFunctionStub final : public FunctionStub {
   }
 
  private:
-  static Deadline DeadlineIn(int64_t timeout_ms) {
-    return std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
-  }
-
-  // Returns the stubs for an attempt of a call. `server`: see CallPlan.
-  absl::StatusOr<std::shared_ptr<ServerStubs>> StubsFor(const std::string& request_id,
-                                                        const std::string& server, Deadline deadline,
-                                                        int64_t timeout_ms) {
-    if (!server.empty()) {
-      ServerPool::Server same = pool_.Find(server, std::min(deadline, DeadlineIn(kReconnectMax.count())));
-      if (same != nullptr && MayKnow(*same, request_id, deadline)) return same;
-    }
-    return pool_.Next(deadline, timeout_ms);
-  }
-
-  // Returns false if the server says that it has no record of the request.
-  static bool MayKnow(const ServerStubs& server, const std::string& request_id, Deadline deadline) {
-    grpc::ClientContext context;
-    context.set_deadline(std::min(deadline, DeadlineIn(kInquiryMax.count())));
-    rpc::v1::GetCallRequest request;
-    request.set_request_id(request_id);
-    rpc::v1::GetCallResponse response;
-    return server.functions->GetCall(&context, request, &response).error_code() !=
-           grpc::StatusCode::NOT_FOUND;
-  }
-
   // Makes a unary RPC at the next server.
   template <typename Service, typename Request, typename Response>
   AttemptEnd Invoke(const std::unique_ptr<Service> ServerStubs::*service,
                     grpc::Status (Service::*method)(grpc::ClientContext*, const Request&, Response*),
                     const Request& request, int64_t timeout_ms, Response* response) {
-    const Deadline deadline = DeadlineIn(timeout_ms);
-    const auto stubs = pool_.Next(deadline, timeout_ms);
-    if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
+    const ServerPool::Deadline deadline = DeadlineIn(timeout_ms);
+    return InvokeAt(pool_.Next(deadline, timeout_ms), service, method, request, deadline, response);
+  }
+
+  template <typename Service, typename Request, typename Response>
+  AttemptEnd InvokeAt(const absl::StatusOr<ServerPool::Server>& server,
+                      const std::unique_ptr<Service> ServerStubs::*service,
+                      grpc::Status (Service::*method)(grpc::ClientContext*, const Request&, Response*),
+                      const Request& request, ServerPool::Deadline deadline, Response* response) {
+    if (!server.ok()) return {server.status(), Reach::kNotSent};
     grpc::ClientContext context;
     context.set_deadline(deadline);
-    const grpc::Status status = (((**stubs).*service).get()->*method)(&context, request, response);
-    return EndAtServer(&pool_, **stubs, status, context, *response);
+    const grpc::Status status = (((**server).*service).get()->*method)(&context, request, response);
+    return EndAtServer(**server, status, context, *response);
+  }
+
+  // As EndOf, with the name of the server. Tells the pool and the router how the RPC has ended.
+  template <typename Response>
+  AttemptEnd EndAtServer(const ServerStubs& server, const grpc::Status& status,
+                         const grpc::ClientContext& context, const Response& response) {
+    AttemptEnd end = EndOf(status, context, response);
+    end.server = server.name.empty() ? ServerOfPeer(context.peer()) : server.name;
+    end.status = ExplainMissingMethod(std::move(end.status), end.server);
+    pool_.OnEnd(server, end.status);
+    if (ErrorReason(end.status) == reasons::kRequestStoreMismatch) router_.Forget(server);
+    return end;
   }
 
   ServerPool pool_;
+  CallRouter router_{&pool_};
 };
 
 }  // namespace

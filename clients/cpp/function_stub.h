@@ -22,19 +22,34 @@
 
 namespace lamppost::client {
 
+struct ServerStubs;
+
+// What earlier attempts say about the server for the next one.
+struct CallRoute {
+  bool may_have_run = false;
+  std::string store_id = {};  // The request store in which the call may have run. Empty: unknown.
+  // The server that the last attempt has reached without an answer, as in AttemptEnd::server. The next one
+  // goes there again, unless that server is unreachable or does not know the call.
+  std::string server = {};
+};
+
+// The server for an attempt.
+struct Destination {
+  std::shared_ptr<ServerStubs> server;
+  std::string store_id;  // For the request. Empty for a client's only server.
+};
+
 // How to make an attempt of a Call.
 struct CallPlan {
   int64_t timeout_ms = 0;
-  // The server that an earlier attempt has reached without an answer, as in AttemptEnd::server. The attempt
-  // goes there again, unless that server is unreachable or does not know the call. Empty: any server.
-  std::string server;
+  std::shared_ptr<ServerStubs> server;  // From Choose.
 };
 
 // How to make an attempt of a CallStream.
 struct StreamPlan {
-  int64_t silence_timeout_ms = 0;     // Between two messages.
-  std::optional<int64_t> timeout_ms;  // For the whole stream.
-  std::string server = {};            // As in CallPlan.
+  int64_t silence_timeout_ms = 0;       // Between two messages.
+  std::optional<int64_t> timeout_ms;    // For the whole stream.
+  std::shared_ptr<ServerStubs> server;  // From Choose.
 };
 
 // Makes single attempts for the retry loop. MakeGrpcFunctionStub creates the real implementation; tests use
@@ -48,6 +63,12 @@ class FunctionStub {
 
   virtual ~FunctionStub() = default;
 
+  // Returns a ready server at which the call cannot run a second time; see call_router.h.
+  virtual absl::StatusOr<Destination> Choose(const std::string& request_id, const CallRoute& route,
+                                             int64_t timeout_ms) = 0;
+  // Returns the servers that are known to have this request store; for an empty id, all of them.
+  virtual std::vector<Address> ServersOf(const std::string& store_id) = 0;
+
   virtual AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                           rpc::v1::CallResponse* response) = 0;
   // Stores the message with the outcome in `response`. A stream without such a message is a failure. Calls
@@ -55,6 +76,7 @@ class FunctionStub {
   virtual AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
                                 const ProgressFn& on_progress, rpc::v1::CallStreamResponse* response) = 0;
 
+  // Asks the server that knows the request id.
   virtual AttemptEnd GetCall(const rpc::v1::GetCallRequest& request, int64_t timeout_ms,
                              rpc::v1::GetCallResponse* response) = 0;
   virtual AttemptEnd ListCalls(const rpc::v1::ListCallsRequest& request, int64_t timeout_ms,

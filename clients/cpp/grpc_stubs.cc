@@ -105,7 +105,7 @@ Cause FindCause(absl::string_view error) {
       // The words are those of services/security/tls.cc.
       {"does not belong to a function server", "its certificate does not belong to a function server",
        Kind::kRefusal},
-      {"backend unhealthy", "it is not serving, or is not a lamppost-rpc"},
+      {"backend unhealthy", "it is not serving"},
       {"andshake failed", "the TLS handshake failed"},
       {"Socket closed", "it closed the connection (if it uses TLS, write https://)"},
       {"Connection reset", "it closed the connection (if it uses TLS, write https://)"},

@@ -21,6 +21,8 @@ constexpr char kServiceConfig[] = R"({"loadBalancingConfig":[{"round_robin":{}}]
 constexpr std::chrono::milliseconds kFirstLookUpMax{2000};
 // While Next waits for one channel, it checks the others this often.
 constexpr std::chrono::milliseconds kChannelCheckInterval{2};
+// A server counts as hanging if it accepts no connection within this time.
+constexpr std::chrono::milliseconds kHandshakeMax{2000};
 
 grpc::ChannelArguments ServerArguments() {
   grpc::ChannelArguments arguments = LinkArguments(kOutcomeBytesMax);
@@ -33,11 +35,28 @@ grpc::ChannelArguments ServerArguments() {
 
 }  // namespace
 
-ServerStubs::ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, std::string name_in)
-    : name(std::move(name_in)),
+absl::Status ExplainMissingMethod(absl::Status status, absl::string_view server) {
+  if (!absl::IsUnimplemented(status) || !IsUnanswered(status)) return status;
+  return absl::UnimplementedError(absl::StrCat(
+      "the server at ", server,
+      " is not a lamppost-rpc; a key-value node has no functions, so use the address of a function server"));
+}
+
+ServerStubs::ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, Address address_in,
+                         size_t position_in)
+    : address(std::move(address_in)),
+      name(address.host.empty() ? "" : address.HostPort()),
+      position(position_in),
       channel(channel_in),
       functions(rpc::v1::FunctionService::NewStub(channel)),
       faults(rpc::v1::FaultService::NewStub(channel)) {}
+
+absl::Status ServerStubs::ListFunctions(std::chrono::system_clock::time_point deadline,
+                                        rpc::v1::ListFunctionsResponse* response) const {
+  grpc::ClientContext context;
+  context.set_deadline(deadline);
+  return ExplainMissingMethod(StatusOfRpc(functions->ListFunctions(&context, {}, response)), name);
+}
 
 ServerPool::ServerPool(const std::vector<Address>& servers,
                        const std::shared_ptr<grpc::ChannelCredentials>& credentials)
@@ -58,7 +77,11 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
   bool has_reopened = false;
   while (true) {
     const std::vector<Server> servers = Update(left / 2);
-    if (servers.empty() && given_.size() == 1) return only_.Get(deadline, timeout_ms);
+    if (servers.empty() && given_.size() == 1) {
+      absl::StatusOr<Server> only = only_.Get(deadline, timeout_ms);
+      if (only.ok()) return only;
+      return Diagnose(only.status(), given_[0], 0, deadline);
+    }
     if (servers.empty()) {
       return AsRefusal(MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected,
                                  "none of the server names can be resolved"));
@@ -75,8 +98,9 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
       has_reopened = true;
     } else {
       const Server& server = connecting == servers.end() ? servers[0] : *connecting;
-      const absl::Status status = WaitUntilReady(server->channel.get(), name_, now, timeout_ms);
+      absl::Status status = WaitUntilReady(server->channel.get(), name_, now, timeout_ms);
       if (status.ok()) return server;
+      status = Diagnose(std::move(status), server->address, server->position, deadline);
       if (now >= deadline && left >= kConnectMin) Reopen();
       std::lock_guard<std::mutex> lock(mutex_);
       if (now < deadline) last_end_ = status;
@@ -85,19 +109,43 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
   }
 }
 
-ServerPool::Server ServerPool::Find(const std::string& name, Deadline deadline) {
-  for (const Server& server : Update(Resolver::kWaitMax)) {
-    if (server->name == name && WaitUntilReady(server->channel.get(), name, deadline, 0).ok()) return server;
+absl::Status ServerPool::AwaitReady(const ServerStubs& server, Deadline deadline) const {
+  const auto age = std::chrono::steady_clock::now() - server.opened_at;
+  const Deadline until = std::min<Deadline>(deadline, std::chrono::system_clock::now() + kHandshakeMax - age);
+  absl::Status status = WaitUntilReady(server.channel.get(), server.name, until, kHandshakeMax.count());
+  if (server.channel->GetState(/*try_to_connect=*/false) != GRPC_CHANNEL_TRANSIENT_FAILURE) return status;
+  return Diagnose(std::move(status), server.address, server.position, until);
+}
+
+// gRPC's health check does not distinguish a server without functions from one that is not serving. So this
+// asks on a channel without that check.
+absl::Status ServerPool::Diagnose(absl::Status failure, const Address& address, size_t position,
+                                  Deadline deadline) const {
+  const Deadline now = std::chrono::system_clock::now();
+  if (failure.ok() || IsRefusal(failure) || now >= deadline) return failure;
+  grpc::ChannelArguments arguments = LinkArguments(kOutcomeBytesMax);
+  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, given_[position].HostPort());
+  const ServerStubs server(OpenChannel(address.Target(), arguments, credentials_), address);
+  rpc::v1::ListFunctionsResponse response;
+  const absl::Status status =
+      server.ListFunctions(std::min<Deadline>(deadline, now + kHandshakeMax), &response);
+  return absl::IsUnimplemented(status) ? status : failure;
+}
+
+std::string ServerPool::UnresolvedName() const {
+  const std::vector<IpAddresses> found = resolver_.addresses();
+  for (size_t i = 0; i < found.size(); ++i) {
+    if (found[i].empty()) return given_[i].HostPort();
   }
-  return nullptr;
+  return "";
 }
 
 void ServerPool::OnEnd(const ServerStubs& server, const absl::Status& status) {
   only_.OnEnd(&server, status);
   if (!IsUnanswered(status)) return;
   std::lock_guard<std::mutex> lock(mutex_);
-  for (Entry& entry : entries_) {
-    if (entry.server.get() == &server) entry.server = Open(entry);
+  for (Server& each : servers_) {
+    if (each.get() == &server) each = Open(server.address, server.position);
   }
 }
 
@@ -109,36 +157,33 @@ std::vector<ServerPool::Server> ServerPool::Update(std::chrono::milliseconds loo
   lock.lock();
   if (address_version > address_version_) {
     address_version_ = address_version;
-    entries_.clear();
+    servers_.clear();
     const std::vector<IpAddresses> found = resolver_.addresses();
-    const bool is_single = found.size() == 1 && found[0].size() <= 1;
+    const bool is_single =
+        found.size() == 1 && found[0].size() <= 1 && given_[0].scheme != AddressScheme::kDns;
     for (size_t i = 0; i < found.size() && !is_single; ++i) {
       for (const std::string& host : found[i]) {
-        Entry entry{{AddressScheme::kNone, host, given_[i].port}, given_[i].HostPort(), nullptr};
-        const auto is_same = [&](const Entry& other) {
-          return other.server->name == entry.address.HostPort();
-        };
-        if (absl::c_any_of(entries_, is_same)) continue;
-        entry.server = Open(entry);
-        entries_.push_back(std::move(entry));
+        const Address address{AddressScheme::kNone, host, given_[i].port};
+        const auto is_same = [&](const Server& other) { return other->name == address.HostPort(); };
+        if (absl::c_none_of(servers_, is_same)) servers_.push_back(Open(address, i));
       }
     }
   }
-  std::vector<Server> servers;
-  for (const Entry& entry : entries_) servers.push_back(entry.server);
-  return servers;
+  return servers_;
 }
 
 void ServerPool::Reopen() {
   std::lock_guard<std::mutex> lock(mutex_);
-  for (Entry& entry : entries_) entry.server = Open(entry);
+  for (Server& server : servers_) server = Open(server->address, server->position);
 }
 
-ServerPool::Server ServerPool::Open(const Entry& entry) const {
+ServerPool::Server ServerPool::Open(const Address& address, size_t position) const {
   grpc::ChannelArguments arguments = ServerArguments();
-  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, entry.authority);
-  return std::make_shared<ServerStubs>(OpenChannel(entry.address.Target(), arguments, credentials_),
-                                       entry.address.HostPort());
+  // For the check of the certificate.
+  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, given_[position].HostPort());
+  const auto channel = OpenChannel(address.Target(), arguments, credentials_);
+  channel->GetState(/*try_to_connect=*/true);
+  return std::make_shared<ServerStubs>(channel, address, position);
 }
 
 ServerPool::Server ServerPool::NextReady(const std::vector<Server>& servers) {
@@ -148,8 +193,7 @@ ServerPool::Server ServerPool::NextReady(const std::vector<Server>& servers) {
   // Visits all channels, so that each of them begins to connect.
   for (size_t i = 0; i < servers.size(); ++i) {
     const size_t index = (first + i) % servers.size();
-    const bool is_ready = servers[index]->channel->GetState(/*try_to_connect=*/true) == GRPC_CHANNEL_READY;
-    if (!is_ready || chosen != nullptr) continue;
+    if (!servers[index]->IsReady() || chosen != nullptr) continue;
     chosen = servers[index];
     turn_ = index + 1;
     last_end_ = absl::OkStatus();

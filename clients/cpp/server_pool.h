@@ -18,6 +18,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
 #include "clients/cpp/grpc_stubs.h"
 #include "clients/cpp/resolver.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
@@ -29,11 +30,28 @@ namespace lamppost::client {
 // Far above the limit for results, so that no outcome is too large to receive.
 inline constexpr int kOutcomeBytesMax = 64 << 20;
 
+inline std::chrono::system_clock::time_point DeadlineIn(int64_t timeout_ms) {
+  return std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
+}
+
+// Returns the status of an RPC at this server, with an explanation if gRPC has not found the method there.
+absl::Status ExplainMissingMethod(absl::Status status, absl::string_view server);
+
 // The channel to one server.
 struct ServerStubs {
-  explicit ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, std::string name_in = "");
+  explicit ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, Address address_in = {},
+                       size_t position_in = 0);
 
-  const std::string name;  // IP address and port. Empty for the only server of a pool.
+  // Also lets an idle channel connect.
+  bool IsReady() const { return channel->GetState(/*try_to_connect=*/true) == GRPC_CHANNEL_READY; }
+  // Is no event of any Lamport clock.
+  absl::Status ListFunctions(std::chrono::system_clock::time_point deadline,
+                             rpc::v1::ListFunctionsResponse* response) const;
+
+  const Address address;   // An IP address. Empty for the only server of a pool.
+  const std::string name;  // The address as text, or empty.
+  const size_t position;   // In ServerPool::given.
+  const std::chrono::steady_clock::time_point opened_at = std::chrono::steady_clock::now();
   const std::shared_ptr<grpc::Channel> channel;
   const std::unique_ptr<rpc::v1::FunctionService::Stub> functions;
   const std::unique_ptr<rpc::v1::FaultService::Stub> faults;
@@ -51,38 +69,44 @@ class ServerPool {
   ServerPool(const std::vector<Address>& servers,
              const std::shared_ptr<grpc::ChannelCredentials>& credentials);
 
-  // Returns the ready servers in turn. Errors as for ReadyLink::Get.
+  // Returns the ready servers in turn. Errors as for ReadyLink::Get, and UNIMPLEMENTED for another kind of
+  // server.
   absl::StatusOr<Server> Next(Deadline deadline, int64_t timeout_ms);
-  // Returns the server with this name. Null if there is none, or it is not ready by the deadline.
-  Server Find(const std::string& name, Deadline deadline);
+  // Returns all servers in the given order, whether ready or not. Empty if there is only one, unless its
+  // address has the scheme dns.
+  std::vector<Server> All() { return Update(Resolver::kWaitMax); }
+  // Waits only while the server's channel is new, so that a dead host does not delay every call. Errors as
+  // for Next. REQUIRES: the server is from All.
+  absl::Status AwaitReady(const ServerStubs& server, Deadline deadline) const;
+
+  const std::vector<Address>& given() const { return given_; }
+  // Returns a given server whose name has no IP address, or an empty string.
+  std::string UnresolvedName() const;
 
   // Call it with the status of each RPC.
   void OnEnd(const ServerStubs& server, const absl::Status& status);
 
  private:
-  struct Entry {
-    Address address;        // An IP address.
-    std::string authority;  // The server as it was given, for the check of its certificate.
-    Server server;
-  };
-
   // Returns the current servers. Opens new channels if a name has got other addresses.
   std::vector<Server> Update(std::chrono::milliseconds look_up_max);
   // Replaces the channels of all servers.
   void Reopen();
-  Server Open(const Entry& entry) const;
+  Server Open(const Address& address, size_t position) const;
+  // Replaces the failure to connect to a server if that is no function server at all.
+  absl::Status Diagnose(absl::Status failure, const Address& address, size_t position,
+                        Deadline deadline) const;
   Server NextReady(const std::vector<Server>& servers);
 
   const std::vector<Address> given_;
   const std::string name_;  // For messages.
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   Resolver resolver_;
-  ReadyLink<ServerStubs> only_;  // Used instead of entries_ while there is a single address.
+  ReadyLink<ServerStubs> only_;  // Used instead of servers_ while there is a single address.
 
   std::mutex mutex_;
   // The members below are guarded by mutex_.
-  std::vector<Entry> entries_;
-  uint64_t address_version_ = 0;  // For entries_: that of the resolver plus 1. At first 0.
+  std::vector<Server> servers_;
+  uint64_t address_version_ = 0;  // For servers_: that of the resolver plus 1. At first 0.
   size_t turn_ = 0;
   absl::Status last_end_;  // Of the last Next that had enough time.
 };

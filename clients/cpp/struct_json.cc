@@ -1,6 +1,7 @@
 #include "clients/cpp/struct_json.h"
 
 #include <cmath>
+#include <optional>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -14,14 +15,6 @@ namespace {
 using google::protobuf::Struct;
 using google::protobuf::Value;
 using rpc::Json;
-
-absl::Status TooLong(absl::string_view number) {
-  constexpr size_t kShownMax = 40;
-  return InvalidInput(
-      reasons::kParamsInvalid,
-      absl::StrCat("the whole number ", number.substr(0, kShownMax), number.size() > kShownMax ? "…" : "",
-                   " exceeds 2^53 and would be rounded, because numbers are doubles; send it as text"));
-}
 
 absl::Status NotUtf8() {
   return InvalidInput(reasons::kNotJson, "a string in the params is not valid UTF-8");
@@ -116,39 +109,6 @@ Json StructAt(const Struct& value, size_t depth) {
   return object;
 }
 
-// A parser callback that only checks integers.
-class IntegerCheck final : public nlohmann::json_sax<Json> {
- public:
-  const absl::Status& status() const { return status_; }
-
-  bool null() override { return true; }
-  bool boolean(bool) override { return true; }
-  bool number_integer(number_integer_t number) override {
-    if (!rpc::IsExact(number)) status_ = TooLong(absl::StrCat(number));
-    return status_.ok();
-  }
-  bool number_unsigned(number_unsigned_t number) override {
-    if (!rpc::IsExact(number)) status_ = TooLong(absl::StrCat(number));
-    return status_.ok();
-  }
-  bool number_float(number_float_t, const string_t& text) override {
-    // A number of digits alone is an integer beyond 64 bits.
-    if (text.find_first_of(".eE") == string_t::npos) status_ = TooLong(text);
-    return status_.ok();
-  }
-  bool string(string_t&) override { return true; }
-  bool binary(binary_t&) override { return true; }
-  bool start_object(size_t) override { return true; }
-  bool key(string_t&) override { return true; }
-  bool end_object() override { return true; }
-  bool start_array(size_t) override { return true; }
-  bool end_array() override { return true; }
-  bool parse_error(size_t, const std::string&, const Json::exception&) override { return false; }
-
- private:
-  absl::Status status_;
-};
-
 }  // namespace
 
 absl::StatusOr<Struct> StructFromJson(const Json& json) {
@@ -174,9 +134,12 @@ Json JsonFromStruct(const Struct& value) {
 }
 
 absl::Status CheckIntegers(absl::string_view json_text) {
-  IntegerCheck check;
-  Json::sax_parse(json_text.begin(), json_text.end(), &check);
-  return check.status();
+  const std::optional<std::string> number = rpc::FindInexactInteger(json_text);
+  if (!number) return absl::OkStatus();
+  return InvalidInput(
+      reasons::kParamsInvalid,
+      absl::StrCat("the whole number ", *number,
+                   " exceeds 2^53 and would be rounded, because numbers are doubles; send it as text"));
 }
 
 }  // namespace lamppost::client

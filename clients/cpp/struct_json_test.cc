@@ -63,6 +63,7 @@ TEST(StructJsonTest, RejectsIntegersThatADoubleWouldRound) {
                            "\"9007199254740993\"", "{", "no", ""}) {
     EXPECT_TRUE(CheckIntegers(text).ok()) << text;
   }
+  EXPECT_FALSE(CheckIntegers(std::string(400, '9')).ok()) << "beyond the range of a double";
 }
 
 }  // namespace

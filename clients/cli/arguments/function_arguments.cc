@@ -138,10 +138,10 @@ absl::Status CheckFault(const RawFunctionArguments& raw, FunctionArguments* argu
 }  // namespace
 
 void AddServerOption(CLI::App* app, RawFunctionArguments* raw) {
-  app->add_option(
-         "--server", raw->arguments.server_list,
-         "Connect to these function servers, separated by commas; several servers must share one request "
-         "store, otherwise a retry at another one runs the function again")
+  app->add_option("--server", raw->arguments.server_list,
+                  "Connect to these function servers, separated by commas; a call that may have run is "
+                  "retried only at "
+                  "servers with the same request store")
       ->envname("LAMPPOST_SERVER")
       ->type_name("LIST")
       ->capture_default_str();

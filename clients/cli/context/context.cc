@@ -44,17 +44,16 @@ std::string CodeAndReason(const absl::Status& status) {
 }
 
 // Explains that the address belongs to another kind of server. gRPC itself then returns UNIMPLEMENTED,
-// without a Lamppost reason.
+// without a Lamppost reason. The client of functions has its own explanation.
 void ExplainWrongServer(Verb verb, Failure* failure) {
   if (failure->status.code() != absl::StatusCode::kUnimplemented || !ErrorReason(failure->status).empty()) {
     return;
   }
-  if (verb == Verb::kFaultRpc) return;  // lamppost-rpc may run without this service.
+  if (IsAboutFunctions(verb)) return;
   const std::string server =
       failure->server.empty() ? "a server" : absl::StrCat("the server at ", failure->server);
   failure->status =
-      MakeError(absl::StatusCode::kUnimplemented, "",
-                absl::StrCat(server, " is not a ", IsAboutFunctions(verb) ? "lamppost-rpc" : "lamppost-kv"));
+      MakeError(absl::StatusCode::kUnimplemented, "", absl::StrCat(server, " is not a lamppost-kv"));
 }
 
 // Adds what the user can do if no server is reachable: correct the address, or wait for the server.

@@ -29,8 +29,26 @@
 namespace lamppost::cli {
 namespace {
 
+// Returns the arguments of the call with these servers.
+FunctionArguments WithServers(FunctionArguments arguments, const std::vector<Address>& servers) {
+  arguments.server_list = absl::StrJoin(servers, ",", [](std::string* out, const Address& server) {
+    switch (server.scheme) {
+      case AddressScheme::kNone:
+        return absl::StrAppend(out, server.HostPort());
+      case AddressScheme::kHttp:
+        return absl::StrAppend(out, server.Url(Transport::kPlainText));
+      case AddressScheme::kHttps:
+        return absl::StrAppend(out, server.Url(Transport::kTls));
+      case AddressScheme::kDns:
+        return absl::StrAppend(out, "dns:///", server.HostPort());
+    }
+  });
+  return arguments;
+}
+
 // Returns the message to print if a signal ends the command during the call.
-std::string InterruptText(const Context& context, const rpc::Json& params, const std::string& request_id) {
+std::string InterruptText(const Context& context, const rpc::Json& params, const std::string& request_id,
+                          const std::vector<Address>& servers) {
   const Arguments& arguments = context.arguments();
   Failure failure;
   failure.status = MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
@@ -39,7 +57,7 @@ std::string InterruptText(const Context& context, const rpc::Json& params, const
                                           request_id));
   failure.outcome = client::Outcome::kUnknown;
   failure.request_id = request_id;
-  failure.retry_command = RetryCommand(arguments.functions, params, request_id);
+  failure.retry_command = RetryCommand(WithServers(arguments.functions, servers), params, request_id);
   const bool bar = arguments.functions.form == CallForm::kStream &&
                    context.io().progress == ProgressBar::kOn && arguments.verbosity == Verbosity::kNormal;
   return absl::StrCat(bar ? "\n" : "", context.Describe(failure));
@@ -62,9 +80,16 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
   const auto client = context->MakeFunctionClient(functions.servers);
   client::FunctionCallOptions call{context->RemainingMs()};
   call.request_id = functions.request_id;
-  call.on_request_id = [&](const std::string& id) {
-    notice.emplace().Arm(InterruptText(*context, params, id), kExitUnknown);
+  std::string request_id;
+  const auto arm = [&](const std::vector<Address>& servers) {
+    std::string text = InterruptText(*context, params, request_id, servers);
+    notice.emplace().Arm(std::move(text), kExitUnknown);
   };
+  call.on_request_id = [&](const std::string& id) {
+    request_id = id;
+    arm(functions.servers);
+  };
+  call.on_retry_servers = arm;
   if (functions.form == CallForm::kUnary) return client->Call(functions.method, params, call);
   ProgressLine bar(context->io(), &context->time());
   return client->CallStream(
@@ -112,8 +137,12 @@ Failure CallFailure(const Context& context, const client::FunctionCallResult& re
     failure.hint = "run 'lamppost functions' to list the available functions";
   if (result.outcome != client::CallOutcome::kUnknown) return failure;
   failure.outcome = client::Outcome::kUnknown;
+  if (result.retry_servers.empty()) {
+    failure.hint = "a retry could run the function again";
+    return failure;
+  }
   // The timeout was too short for this call, so the suggested command uses the default.
-  FunctionArguments arguments = context.arguments().functions;
+  FunctionArguments arguments = WithServers(context.arguments().functions, result.retry_servers);
   arguments.timeout.clear();
   failure.retry_command = RetryCommand(arguments, params, result.request_id);
   return failure;
@@ -146,28 +175,11 @@ int ReportCall(Context* context, const client::FunctionCallResult& result, const
 
 using StoredCall = client::InquiryResult<rpc::v1::GetCallResponse>;
 
-// Queries the servers in order until one of them has stored the call, because each server may have its own
-// request store. If none has, returns the most informative error: an expired id, then an unreachable server,
-// then an unknown id.
 StoredCall FindCall(Context* context) {
-  constexpr int kAttemptsMax = 3;
+  constexpr int kAttemptsMax = 3;  // So that one dead server of several does not use up the timeout.
   const FunctionArguments& functions = context->arguments().functions;
-  const auto rank = [](const absl::Status& status) {
-    const std::string reason = ErrorReason(status);
-    return reason == reasons::kRequestIdExpired ? 2 : reason == reasons::kRequestIdUnknown ? 0 : 1;
-  };
-  StoredCall found;
-  for (const Address& server : functions.servers) {
-    const bool is_only_server = functions.servers.size() == 1;
-    client::FunctionCallOptions call{context->RemainingMs()};
-    if (!is_only_server)
-      call.timeout_ms = std::min(*call.timeout_ms, context->arguments().attempt_timeout_ms);
-    StoredCall answer = context->MakeFunctionClient({server}, is_only_server ? 0 : kAttemptsMax)
-                            ->GetCall(functions.request_id, call);
-    if (answer.ok()) return answer;
-    if (found.status.ok() || rank(answer.status) > rank(found.status)) found = std::move(answer);
-  }
-  return found;
+  return context->MakeFunctionClient(functions.servers, functions.servers.size() == 1 ? 0 : kAttemptsMax)
+      ->GetCall(functions.request_id, {context->RemainingMs()});
 }
 
 int ReportUnfinished(Context* context, const StoredCall& stored) {
@@ -220,11 +232,9 @@ namespace {
 constexpr size_t kInlineParamsBytesMax = 4096;
 
 Json FunctionErrorJson(const rpc::v1::FunctionError& error) {
-  Json json = {{"reason", error.reason()},
-               {"message", error.message()},
-               {"exit_code", nullptr},
-               {"signal", nullptr},
-               {"error_output", error.error_output()}};
+  Json json = {{"reason", error.reason()}, {"message", error.message()},
+               {"exit_code", nullptr},     {"signal", nullptr},
+               {"output", error.output()}, {"error_output", error.error_output()}};
   if (error.has_exit_code()) json["exit_code"] = error.exit_code();
   if (error.has_signal()) json["signal"] = error.signal();
   return json;
@@ -316,11 +326,14 @@ std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colo
   if (error.has_exit_code()) absl::StrAppend(&text, " (exit code ", error.exit_code(), ")");
   if (error.has_signal()) absl::StrAppend(&text, " (signal ", error.signal(), ")");
   text += "\n";
-  if (error.error_output().empty()) return text;
-  text += "the end of its standard error output:\n";
-  for (const absl::string_view line : absl::StrSplit(absl::StripSuffix(error.error_output(), "\n"), '\n')) {
-    absl::StrAppend(&text, "  ", Printable(line), "\n");
-  }
+  const auto add_stream = [&text](absl::string_view name, absl::string_view end) {
+    if (end.empty()) return;
+    absl::StrAppend(&text, "the end of its ", name, ":\n");
+    for (const absl::string_view line : absl::StrSplit(absl::StripSuffix(end, "\n"), '\n'))
+      absl::StrAppend(&text, "  ", Printable(line), "\n");
+  };
+  add_stream("standard output", error.output());
+  add_stream("standard error output", error.error_output());
   return text;
 }
 

@@ -35,7 +35,7 @@ Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view 
 // Describes a call without an outcome on one line: "running (report), 40%, reading".
 std::string FormatUnfinished(const rpc::v1::GetCallResponse& response);
 
-// Describes a function's failure for stderr: reason, message, exit status and the end of its error output.
+// Describes a function's failure for stderr: reason, message, exit status and the end of both outputs.
 std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colour);
 
 // Returns the shell command that repeats this call with the same request id, so that the function does not

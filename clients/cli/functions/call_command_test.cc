@@ -71,9 +71,9 @@ TEST(CallFormatTest, FormatsFunctionErrors) {
             "lamppost: function failed: SIGNAL: it was killed (signal 9)\n");
   rpc::v1::Outcome outcome;
   *outcome.mutable_error() = error;
-  EXPECT_EQ(
-      OutcomeJson(outcome).dump(),
-      R"({"error":{"reason":"SIGNAL","message":"it was killed","exit_code":null,"signal":9,"error_output":""}})");
+  EXPECT_EQ(OutcomeJson(outcome).dump(),
+            R"({"error":{"reason":"SIGNAL","message":"it was killed","exit_code":null,"signal":9,)"
+            R"("output":"","error_output":""}})");
 }
 
 TEST(CallFormatTest, FormatsACallAsJson) {
@@ -352,11 +352,13 @@ TEST_F(FunctionCommandsTest, ExitsWithCodeFiveIfTheFunctionFails) {
   EXPECT_EQ(out_, "");
   EXPECT_EQ(err_,
             "lamppost: function failed: EXIT_CODE: it ended with 3 (exit code 3)\n"
+            "the end of its standard output:\n  step 1\n"
             "the end of its standard error output:\n  first line\n  second \\x1b[31mline\n");
   EXPECT_EQ(Run({"call", "fail", "-o", "json"}), 5);
   EXPECT_EQ(err_, "");
   EXPECT_EQ(json::parse(out_)["outcome"]["error"]["exit_code"], 3);
   EXPECT_EQ(json::parse(out_)["outcome"]["error"]["signal"], nullptr);
+  EXPECT_EQ(json::parse(out_)["outcome"]["error"]["output"], "step 1\n");
 }
 
 TEST_F(FunctionCommandsTest, ReportsThatARepeatedCallIsReplayed) {
@@ -411,6 +413,17 @@ TEST_F(FunctionCommandsTest, PrintsARetryCommandIfTheOutcomeIsUnknown) {
   EXPECT_THAT(error["ask_again"].get<std::string>(), HasSubstr(error["request_id"].get<std::string>()));
 }
 
+TEST_F(FunctionCommandsTest, TheRetryCommandNamesOnlyServersWithTheSameRequestStore) {
+  FakeFunctionServer other("B");
+  server_.service().LoseReplies(1);
+  other.service().LoseReplies(1);
+  EXPECT_EQ(Run({"--server", "http://" + server_.address() + ",http://" + other.address(), "call", "count",
+                 "--retries", "0"}),
+            4);
+  const std::string used = (functions_->runs() == 1 ? server_ : other).address();
+  EXPECT_THAT(err_, HasSubstr("lamppost --server http://" + used + " call count --request-id "));
+}
+
 TEST_F(FunctionCommandsTest, ReportsAFinalUnknownOutcomeAfterAServerCrash) {
   EXPECT_EQ(Run({"call", "lost"}), 4);
   EXPECT_THAT(
@@ -433,7 +446,8 @@ TEST_F(FunctionCommandsTest, ReportsAServerThatIsNotAnRpcServer) {
     std::vector<std::string> words = {"--server", address};
     words.insert(words.end(), command.begin(), command.end());
     EXPECT_EQ(Run(words), 3);
-    EXPECT_EQ(err_, "lamppost: failed: UNIMPLEMENTED: the server at " + address + " is not a lamppost-rpc\n");
+    EXPECT_THAT(err_, StartsWith("lamppost: failed: UNIMPLEMENTED: the server at " + address +
+                                 " is not a lamppost-rpc; a key-value node has no functions"));
   }
 }
 

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <utility>
 
+#include "clients/cpp/request_id.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 
@@ -25,6 +26,8 @@ bool IsKnown(const std::string& method) {
 
 }  // namespace
 
+FakeFunctions::FakeFunctions(const std::string& kind) : store_id_(kind + "-" + MintRequestId()) {}
+
 rpc::v1::Outcome FakeFunctions::Run(const std::string& method, const google::protobuf::Struct& params) {
   rpc::v1::Outcome outcome;
   ++runs_;
@@ -39,6 +42,7 @@ rpc::v1::Outcome FakeFunctions::Run(const std::string& method, const google::pro
     error->set_message("it ended with 3");
     error->set_exit_code(3);
     error->set_error_output("first line\nsecond \x1b[31mline\n");
+    error->set_output("step 1\n");
   } else if (method == "lost") {
     outcome.mutable_unknown()->set_reason(rpc::v1::UNKNOWN_OUTCOME_REASON_SERVER_CRASHED);
     outcome.mutable_unknown()->set_message("the server crashed while the function ran");
@@ -145,6 +149,12 @@ grpc::Status FakeFunctionService::Admit(grpc::ServerContext* context, const cloc
   return ToGrpcStatus(refusal);
 }
 
+grpc::Status FakeFunctionService::CheckStore(const std::string& store_id) const {
+  if (store_id.empty() || store_id == functions_->store_id()) return grpc::Status::OK;
+  return ToGrpcStatus(
+      MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_STORE_MISMATCH", "this is another store"));
+}
+
 void FakeFunctionService::Stamp(clock::v1::Timestamp* message) {
   std::lock_guard<std::mutex> lock(mutex_);
   message->set_counter(++clock_);
@@ -161,6 +171,7 @@ grpc::Status FakeFunctionService::Call(grpc::ServerContext* context, const rpc::
                                        rpc::v1::CallResponse* response) {
   Note(context, *request);
   if (const grpc::Status status = Admit(context, request->clock()); !status.ok()) return status;
+  if (const grpc::Status status = CheckStore(request->request_store_id()); !status.ok()) return status;
   if (!IsKnown(request->method())) {
     return ToGrpcStatus(MakeError(absl::StatusCode::kNotFound, "FUNCTION_UNKNOWN",
                                   "there is no function '" + request->method() + "'; near: echo"));
@@ -181,6 +192,7 @@ grpc::Status FakeFunctionService::CallStream(grpc::ServerContext* context,
                                              grpc::ServerWriter<rpc::v1::CallStreamResponse>* writer) {
   Note(context, *request);
   if (const grpc::Status status = Admit(context, request->clock()); !status.ok()) return status;
+  if (const grpc::Status status = CheckStore(request->request_store_id()); !status.ok()) return status;
   rpc::v1::CallStreamResponse message;
   message.set_request_id(request->request_id());
   double fraction = 0;
@@ -227,6 +239,7 @@ grpc::Status FakeFunctionService::ListFunctions(grpc::ServerContext* context,
                                                 rpc::v1::ListFunctionsResponse* response) {
   if (const grpc::Status status = Admit(context, request->clock()); !status.ok()) return status;
   Stamp(response->mutable_clock());
+  response->set_request_store_id(functions_->store_id());
   rpc::v1::FunctionInfo* add = response->add_functions();
   add->set_name("add");
   add->set_description("Adds \x1b[31mtwo numbers");

@@ -31,6 +31,11 @@ namespace lamppost::client {
 // and "lost" an unknown outcome. "wait" reports progress until Release.
 class FakeFunctions {
  public:
+  // The id of the store begins with `kind`.
+  explicit FakeFunctions(const std::string& kind = "memory");
+
+  const std::string& store_id() const { return store_id_; }
+
   // The result of Call, which runs the function, joins its run or replays its outcome. Call returns nothing
   // if `cancelled` becomes true first.
   struct End {
@@ -49,6 +54,7 @@ class FakeFunctions {
  private:
   rpc::v1::Outcome Run(const std::string& method, const google::protobuf::Struct& params);
 
+  const std::string store_id_;
   mutable std::mutex mutex_;
   std::condition_variable changed_;
   std::map<std::string, rpc::v1::Outcome> outcomes_;
@@ -93,6 +99,7 @@ class FakeFunctionService final : public rpc::v1::FunctionService::Service {
   template <typename Request>
   void Note(grpc::ServerContext* context, const Request& request);
   grpc::Status Admit(grpc::ServerContext* context, const clock::v1::Timestamp& clock);
+  grpc::Status CheckStore(const std::string& store_id) const;
   void Stamp(clock::v1::Timestamp* message);
   bool ShouldLoseReply();
 

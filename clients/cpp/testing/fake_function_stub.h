@@ -56,6 +56,11 @@ class FakeFunctionStub final : public FunctionStub {
  public:
   explicit FakeFunctionStub(FakeFunctionNetwork* network) : network_(network) {}
 
+  absl::StatusOr<Destination> Choose(const std::string&, const CallRoute&, int64_t) override {
+    return Destination();
+  }
+  std::vector<Address> ServersOf(const std::string&) override { return {}; }
+
   AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                   rpc::v1::CallResponse* response) override {
     network_->seen.push_back({request, plan});

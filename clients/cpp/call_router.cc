@@ -1,0 +1,199 @@
+#include "clients/cpp/call_router.h"
+
+#include <grpcpp/client_context.h>
+
+#include <algorithm>
+#include <chrono>
+#include <set>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "clients/cpp/grpc_stubs.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::client {
+namespace {
+
+constexpr char kEtcdStorePrefix[] = "etcd-";
+
+// A server counts as hanging if it does not answer a question within this time.
+constexpr int64_t kQuestionMsMax = 2000;
+// Between two attempts. Short, because the server may end a run soon after its last caller has left.
+constexpr int64_t kInquiryMsMax = 500;
+
+absl::Status CannotAsk(absl::string_view server, const absl::Status& why) {
+  return WithMessage(
+      why, absl::StrCat(server, " may have run this request id, and cannot be asked: ", why.message()));
+}
+
+}  // namespace
+
+absl::StatusOr<Destination> CallRouter::Choose(const std::string& request_id, const CallRoute& route,
+                                               int64_t timeout_ms) {
+  const Deadline deadline = DeadlineIn(timeout_ms);
+  const absl::StatusOr<Server> next = pool_->Next(deadline, timeout_ms);
+  if (!next.ok()) return next.status();
+  if ((*next)->name.empty()) return Destination{*next, route.store_id};
+
+  absl::StatusOr<std::string> store_id = route.store_id;
+  if (route.store_id.empty())
+    store_id = route.may_have_run ? Locate(request_id, deadline) : StoreOf(**next, deadline);
+  if (!store_id.ok()) return store_id.status();
+  if (!route.may_have_run) return Destination{*next, *store_id};
+
+  for (const Server& same : pool_->All()) {
+    if (same->name != route.server || Remembered(*same) != *store_id) continue;
+    if (!pool_->AwaitReady(*same, deadline).ok()) break;
+    const absl::Status known = AskForCall(*same, request_id, std::min(deadline, DeadlineIn(kInquiryMsMax)));
+    if (!absl::IsNotFound(known)) return Destination{same, *store_id};
+  }
+  const absl::StatusOr<Server> server = ServerWith(*store_id, *next, deadline);
+  if (!server.ok()) return server.status();
+  return Destination{*server, *store_id};
+}
+
+absl::StatusOr<std::string> CallRouter::Locate(const std::string& request_id, Deadline deadline) {
+  std::set<std::string> store_ids;
+  for (const Server& server : pool_->All()) {
+    if (const auto store_id = StoreOf(*server, deadline); store_id.ok()) store_ids.insert(*store_id);
+  }
+  if (store_ids.size() == 1 && absl::StartsWith(*store_ids.begin(), kEtcdStorePrefix))
+    return *store_ids.begin();
+  const absl::StatusOr<Server> server = SearchAll(request_id, deadline);
+  if (!server.ok()) return server.status();
+  return StoreOf(**server, deadline);
+}
+
+absl::StatusOr<CallRouter::Server> CallRouter::Search(const std::string& request_id, int64_t timeout_ms) {
+  const Deadline deadline = DeadlineIn(timeout_ms);
+  absl::StatusOr<Server> next = pool_->Next(deadline, timeout_ms);
+  return !next.ok() || (*next)->name.empty() ? next : SearchAll(request_id, deadline);
+}
+
+absl::StatusOr<CallRouter::Server> CallRouter::SearchAll(const std::string& request_id, Deadline deadline) {
+  // The failure, or else OK, by the position and the IP version of the servers. A name often has addresses of
+  // a version at which no server can be reached, so the answers of one version are enough.
+  std::map<size_t, std::map<bool, absl::Status>> answers;
+  Server first;
+  Server expired;
+  for (const Server& server : pool_->All()) {
+    absl::Status status = pool_->AwaitReady(*server, deadline);
+    if (status.ok()) {
+      status = AskForCall(*server, request_id, std::min(deadline, DeadlineIn(kQuestionMsMax)));
+      pool_->OnEnd(*server, status);
+    }
+    if (status.ok()) return server;
+    const std::string reason = ErrorReason(status);
+    if (reason == reasons::kRequestIdExpired) expired = server;
+    absl::Status& answer = answers[server->position][absl::StrContains(server->address.host, ':')];
+    if (reason != reasons::kRequestIdUnknown) {
+      answer.Update(absl::IsUnimplemented(status) ? status : CannotAsk(server->name, status));
+    } else if (first == nullptr) {
+      first = server;
+    }
+  }
+  if (expired != nullptr) return expired;
+  for (const auto& [position, by_version] : answers) {
+    if (absl::c_none_of(by_version, [](const auto& answer) { return answer.second.ok(); }))
+      return by_version.begin()->second;
+  }
+  const std::string unresolved = pool_->UnresolvedName();
+  if (unresolved.empty() && first != nullptr) return first;
+  return CannotAsk(unresolved.empty() ? "a server" : unresolved,
+                   MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected, "it has no IP address"));
+}
+
+absl::StatusOr<CallRouter::Server> CallRouter::ServerWith(const std::string& store_id,
+                                                          const Server& favourite, Deadline deadline) {
+  if (Remembered(*favourite) == store_id) return favourite;
+  absl::Status failure;
+  for (const Server& server : pool_->All()) {
+    if (Remembered(*server) == store_id) {
+      failure = pool_->AwaitReady(*server, deadline);
+      if (failure.ok()) return server;
+    } else if (server->IsReady() && AskForStore(*server, deadline).value_or("") == store_id) {
+      return server;
+    }
+  }
+  // Not a refusal, which would make the command give up early.
+  if (failure.ok()) {
+    return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
+                     "no server has the request store in which the call may have run any more");
+  }
+  return MakeError(
+      absl::StatusCode::kUnavailable, reasons::kNotConnected,
+      absl::StrCat(failure.message(), ", and no other server answers that shares its request store"));
+}
+
+absl::StatusOr<std::string> CallRouter::StoreOf(const ServerStubs& server, Deadline deadline) {
+  if (std::string store_id = Remembered(server); !store_id.empty()) return store_id;
+  if (absl::Status status = pool_->AwaitReady(server, deadline); !status.ok()) return status;
+  return AskForStore(server, deadline);
+}
+
+absl::StatusOr<std::string> CallRouter::AskForStore(const ServerStubs& server, Deadline deadline) {
+  rpc::v1::ListFunctionsResponse response;
+  const absl::Status status = server.ListFunctions(std::min(deadline, DeadlineIn(kQuestionMsMax)), &response);
+  pool_->OnEnd(server, status);
+  if (!status.ok()) return status;
+  if (response.request_store_id().empty()) {
+    return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
+                     absl::StrCat(server.name, " has not named its request store"));
+  }
+  const std::vector<Server> servers = pool_->All();
+  std::lock_guard<std::mutex> lock(mutex_);
+  std::erase_if(store_ids_, [&](const auto& entry) {
+    return absl::c_none_of(servers, [&](const Server& each) { return each->name == entry.first; });
+  });
+  return store_ids_[server.name] = response.request_store_id();
+}
+
+absl::Status CallRouter::AskForCall(const ServerStubs& server, const std::string& request_id,
+                                    Deadline deadline) {
+  grpc::ClientContext context;
+  context.set_deadline(deadline);
+  rpc::v1::GetCallRequest request;
+  request.set_request_id(request_id);
+  rpc::v1::GetCallResponse response;
+  return StatusOfRpc(server.functions->GetCall(&context, request, &response));
+}
+
+std::string CallRouter::Remembered(const ServerStubs& server) {
+  std::lock_guard<std::mutex> lock(mutex_);
+  const auto it = store_ids_.find(server.name);
+  return it == store_ids_.end() ? "" : it->second;
+}
+
+void CallRouter::Forget(const ServerStubs& server) {
+  std::lock_guard<std::mutex> lock(mutex_);
+  store_ids_.erase(server.name);
+}
+
+std::vector<Address> CallRouter::ServersOf(const std::string& store_id) {
+  const std::vector<Server> servers = pool_->All();
+  if (servers.empty() || store_id.empty()) return pool_->given();
+  std::vector<Address> found;
+  for (size_t position = 0; position < pool_->given().size(); ++position) {
+    const Address& given = pool_->given()[position];
+    const bool is_dns = given.scheme == AddressScheme::kDns;
+    std::vector<Address> matching;
+    bool has_others = false;  // Whether the name could lead to another store.
+    for (const Server& server : servers) {
+      if (server->position != position) continue;
+      const std::string known = Remembered(*server);
+      if (known == store_id) {
+        matching.push_back({is_dns ? AddressScheme::kNone : given.scheme, server->address.host, given.port});
+      } else if (is_dns || !known.empty()) {
+        has_others = true;
+      }
+    }
+    if (!matching.empty() && !has_others) matching = {given};
+    found.insert(found.end(), matching.begin(), matching.end());
+  }
+  return found;
+}
+
+}  // namespace lamppost::client

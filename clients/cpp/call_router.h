@@ -1,0 +1,73 @@
+// Chooses the server for each attempt of a function call, so that no retry reaches a request store that does
+// not know the earlier attempts.
+//
+// | the call                                 | goes to                                                   |
+// | has certainly not run                    | the next ready server                                     |
+// | may have run in a known store            | a server with that store, if possible the same one        |
+// | may have run anywhere: the caller's id   | the store that knows the id, or else that of the first    |
+// |                                          | server. Until then, it waits for all servers of the list. |
+//
+// The last case has one exception. If all servers that answer use one store in etcd, the others are assumed
+// to use it, too. Otherwise one dead server would stop all such calls.
+#ifndef LAMPPOST_CLIENTS_CPP_CALL_ROUTER_H_
+#define LAMPPOST_CLIENTS_CPP_CALL_ROUTER_H_
+
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cpp/function_stub.h"
+#include "clients/cpp/server_pool.h"
+#include "services/common/address.h"
+
+namespace lamppost::client {
+
+// Asks each server for the id of its store, and remembers the answer. An outdated id does no harm, because
+// the server checks it. A pool with a single server is asked nothing. Thread-safe.
+class CallRouter {
+ public:
+  using Server = ServerPool::Server;
+
+  // The pool must outlive the router.
+  explicit CallRouter(ServerPool* pool) : pool_(pool) {}
+
+  // As FunctionStub::Choose and FunctionStub::ServersOf.
+  absl::StatusOr<Destination> Choose(const std::string& request_id, const CallRoute& route,
+                                     int64_t timeout_ms);
+  std::vector<Address> ServersOf(const std::string& store_id);
+
+  // Returns the first server that knows the request id, or else one at which it has expired, or else the
+  // first server. Fails instead of the last choice if a server of the list does not answer.
+  absl::StatusOr<Server> Search(const std::string& request_id, int64_t timeout_ms);
+
+  // Call it if the server has rejected the id of its store.
+  void Forget(const ServerStubs& server);
+
+ private:
+  using Deadline = ServerPool::Deadline;
+
+  // Returns the store for a call that may have run anywhere.
+  absl::StatusOr<std::string> Locate(const std::string& request_id, Deadline deadline);
+  absl::StatusOr<Server> SearchAll(const std::string& request_id, Deadline deadline);
+  // Returns a ready server with this store. Prefers `favourite`.
+  absl::StatusOr<Server> ServerWith(const std::string& store_id, const Server& favourite, Deadline deadline);
+  // Returns the remembered id, or else asks the server.
+  absl::StatusOr<std::string> StoreOf(const ServerStubs& server, Deadline deadline);
+  absl::StatusOr<std::string> AskForStore(const ServerStubs& server, Deadline deadline);
+  // Returns the status of GetCall.
+  absl::Status AskForCall(const ServerStubs& server, const std::string& request_id, Deadline deadline);
+  // Empty if the server has not named its store.
+  std::string Remembered(const ServerStubs& server);
+
+  ServerPool* const pool_;
+  std::mutex mutex_;
+  std::map<std::string, std::string> store_ids_;  // By the name of the server. Guarded by mutex_.
+};
+
+}  // namespace lamppost::client
+
+#endif  // LAMPPOST_CLIENTS_CPP_CALL_ROUTER_H_
