@@ -77,7 +77,7 @@ struct FunctionEnvironment {
 // Options of a single call.
 struct FunctionCallOptions {
   std::optional<int64_t> timeout_ms;  // Replaces FunctionClientOptions::timeout_ms.
-  // 1 to 64 printable ASCII characters without spaces. The id of an earlier call returns that call's outcome.
+  // As CallRequest.request_id in the proto. The id of an earlier call returns that call's outcome.
   // Empty: the client generates a UUID.
   std::string request_id = {};
   // Called on the calling thread with the request id before it is first sent. The outcome can be looked up

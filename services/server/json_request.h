@@ -30,6 +30,7 @@ inline constexpr char kTypeUrlPrefix[] = "type.googleapis.com";
 absl::StatusOr<nlohmann::json> ParseRequestObject(absl::string_view text);
 
 // Returns the bytes of a message of this type. The text and the errors are as for ParseRequestObject.
+// INVALID_ARGUMENT (PARAMS_INVALID): a Struct has an integer beyond 2^53, which a double would round.
 absl::StatusOr<std::string> RequestFromJson(absl::string_view text, const google::protobuf::Descriptor& type,
                                             google::protobuf::util::TypeResolver* types,
                                             const google::protobuf::util::JsonParseOptions& options);
