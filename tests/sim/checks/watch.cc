@@ -85,7 +85,7 @@ bool WatchIsComplete::Follow(NodeIndex node) {
     if (ErrorReason(begun) == "WATCH_TOO_OLD" && KeepsAllTombstones())
       Violated(absl::StrCat("node ", NodeId(node), " has collected tombstones too early: ", begun.message()));
     if (!begun.ok()) return false;  // Too old, or the data is damaged.
-    snapshot_ = data.snapshot;
+    if (facts().KeepsPromises()) NoteRead(*data.snapshot);
   }
   const auto versions = feed_->Next();
   if (!versions.ok()) return false;
@@ -96,16 +96,20 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   return true;
 }
 
+void WatchIsComplete::NoteRead(const kv::StoreReader& snapshot) {
+  newest_read_.clear();
+  for (const auto& [key, version] : kv::testing::Dump(snapshot, kv::testing::Tombstones::kLeftOut)) {
+    if (kv::IsClientKey(key)) newest_read_[key] = version.timestamp;
+  }
+}
+
 void WatchIsComplete::CheckCopy() {
   Compared();
-  std::set<std::string> with_value;
-  for (const auto& [key, version] : kv::testing::Dump(*snapshot_, kv::testing::Tombstones::kIncluded)) {
-    if (!kv::IsClientKey(key) || version.IsTombstone()) continue;
-    with_value.insert(key);
-    if (view_.count(key) == 0 || view_[key] != version.timestamp)
-      Violated(absl::StrCat("a consistent copy lacks ", ToString(version.timestamp), " of ", key));
+  for (const auto& [key, timestamp] : newest_read_) {
+    if (with_value_.count(key) == 0 || view_[key] != timestamp)
+      Violated(absl::StrCat("a consistent copy lacks ", ToString(timestamp), " of ", key));
   }
-  if (with_value != with_value_) Violated("a consistent copy has other keys than the store");
+  if (with_value_.size() > newest_read_.size()) Violated("a consistent copy has a key that the store lacks");
 }
 
 // A node can join or return with its own write of a key whose higher tombstone the members have collected.

@@ -41,14 +41,17 @@ class WatchIsComplete : public Check {
   bool MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const;
   // Checks and records a reported version.
   void CheckEvent(const kv::KeyedVersion& version);
+  // Sets newest_read_. The snapshot itself must not outlive its disk.
+  void NoteRead(const kv::StoreReader& snapshot);
   void CheckCopy();
 
   std::optional<NodeIndex> at_;  // The node that serves the watch.
   kv::VersionVector session_;    // As in the latest message to the caller.
   std::unique_ptr<kv::ChangeFeed> feed_;
-  std::shared_ptr<const kv::StoreReader> snapshot_;       // Of the latest Begin.
-  std::map<std::string, Timestamp> view_;                 // The latest reported version of each key.
-  std::set<std::string> with_value_;                      // Those of them that are not deleted.
+  std::map<std::string, Timestamp>
+      newest_read_;                        // The keys with a value in the snapshot of the latest Begin.
+  std::map<std::string, Timestamp> view_;  // The latest reported version of each key.
+  std::set<std::string> with_value_;       // Those of them that are not deleted.
   std::set<std::pair<std::string, Timestamp>> reported_;  // All reported versions.
   uint64_t commits_ = 0;
 };
