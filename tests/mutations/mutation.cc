@@ -256,8 +256,8 @@ constexpr Description kAll[] = {
     {Mutation::kStartedIdReturned, Part::kFunctions, "started-id-returned"},
     // The id of an interrupted run is returned if its repetition does not start.
     {Mutation::kTakenOverIdReturned, Part::kFunctions, "taken-over-id-returned"},
-    // An id is reported as unused, although its deletion may have met a changed record.
-    {Mutation::kReturnNotConfirmed, Part::kFunctions, "return-not-confirmed"},
+    // An id is reported as unused before its deletion is durable.
+    {Mutation::kReturnNotDurable, Part::kFunctions, "return-not-durable"},
     // The sweep ignores a record that a late duplicate has created.
     {Mutation::kStrayRecordKept, Part::kFunctions, "stray-record-kept"},
     // A retry goes to the end of the queue.

@@ -144,7 +144,7 @@ enum class Mutation {
   kRecordNotObserved,
   kStartedIdReturned,
   kTakenOverIdReturned,
-  kReturnNotConfirmed,
+  kReturnNotDurable,
   kStrayRecordKept,
   kRetryLosesPlace,
   kLookupLosesPlace,
