@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <cmath>
 #include <cstring>
+#include <filesystem>
 #include <memory>
 #include <optional>
 #include <string>
@@ -198,6 +199,10 @@ void ReadLimits(Reader* reader, Manifest* manifest) {
 
 }  // namespace
 
+std::string HomeBeside(const std::string& work_directory) {
+  return std::filesystem::path(work_directory).replace_filename("home").string();
+}
+
 absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string& file,
                                        const std::string& work_directory) {
   const absl::StatusOr<Json> json = ParseJson(text, kManifestBytesMax);
@@ -234,7 +239,7 @@ absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string
   add_unless_given("PATH", kPath);
   add_unless_given("LANG", "C.UTF-8");
   // The server's own HOME may contain the manifests or the request store.
-  add_unless_given("HOME", work_directory);
+  add_unless_given("HOME", HomeBeside(work_directory));
   environment.push_back(absl::StrCat("LAMPPOST_FUNCTION=", manifest.spec.name));
   if (manifest.mode == Manifest::Mode::kProcess) environment.push_back("LAMPPOST_PROGRESS_FD=3");
   return manifest;

@@ -30,9 +30,12 @@ struct Manifest {
   ProgramSpec program;  // The paths in the command are unresolved; see FindCommand.
 };
 
-// Parses the manifest of the function that `file` names, without its ".json". The program gets
-// `work_directory` as its working directory and its HOME. INVALID_ARGUMENT (MANIFEST_INVALID): the message
-// describes the error and its position.
+// Returns the HOME of programs. In their working directory, a caller could name a file such as ".profile".
+std::string HomeBeside(const std::string& work_directory);
+
+// Parses the manifest of the function that `file` names, without its ".json". The program starts in
+// `work_directory`, and gets HomeBeside it. INVALID_ARGUMENT (MANIFEST_INVALID): the message describes the
+// error and its position.
 absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string& file,
                                        const std::string& work_directory);
 

@@ -27,6 +27,7 @@
 #include "services/rpc/functions/function_host.h"
 #include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/manifest.h"
 #include "services/rpc/server/driver.h"
 #include "services/rpc/server/faults.h"
 #include "services/rpc/server/function_service.h"
@@ -84,8 +85,10 @@ absl::Status PreparePrograms(const Settings& settings) {
   if (settings.functions_directory.empty()) return absl::OkStatus();
   if (absl::Status status = CheckFunctionsDirectory(settings.functions_directory); !status.ok())
     return status;
-  return PrepareWorkDirectory(WorkDirectory(settings),
-                              {settings.functions_directory, settings.data_directory});
+  const std::string work = WorkDirectory(settings);
+  absl::Status status = PrepareWorkDirectory(work, {settings.functions_directory, settings.data_directory});
+  if (status.ok()) status = PrepareWorkDirectory(HomeBeside(work), {settings.functions_directory});
+  return status;
 }
 
 }  // namespace
@@ -258,12 +261,15 @@ void RpcServer::TakeStoreState(StoreState state) {
   if (serving_) UpdateHealth();
 }
 
-// While nothing can be recorded, clients should use another server.
+// While nothing can be recorded, clients should use another server. Our clients watch FunctionService, and
+// a full store can still give them stored outcomes, and the reason for refusing new calls.
 void RpcServer::UpdateHealth() {
-  const ServingState state =
-      store_state_ == StoreState::kAvailable ? ServingState::kServing : ServingState::kNotServing;
-  server_->health().Set("", state);
-  server_->health().Set(v1::FunctionService::service_full_name(), state);
+  const auto serving_if = [](bool serves) {
+    return serves ? ServingState::kServing : ServingState::kNotServing;
+  };
+  server_->health().Set("", serving_if(store_state_ == StoreState::kAvailable));
+  server_->health().Set(v1::FunctionService::service_full_name(),
+                        serving_if(store_state_ != StoreState::kUnavailable));
   server_->health().Set(v1::FaultService::service_full_name(), ServingState::kServing);
 }
 

@@ -46,6 +46,7 @@ absl::Status CheckOptions(const EtcdOptions& options) {
 struct EtcdRequestStore::Call {
   uint64_t sequence = 0;
   NumberedOperation operation;
+  absl::Status refusal;  // Of the CreateRecord that this GetRecord follows, because etcd is full.
   size_t endpoint = 0;
   grpc::ClientContext context;
   etcdserverpb::TxnRequest request;
@@ -148,14 +149,21 @@ void EtcdRequestStore::Send(std::vector<OperationOrder::Begun> begun) {
     auto call = std::make_shared<Call>();
     call->sequence = next.sequence;
     call->operation = std::move(next.operation);
-    call->endpoint = channels_.present();
-    call->request = codec_.Encode(call->operation.operation, id_);
-    SetTimeout(absl::Milliseconds(options_.call_timeout_ms), &call->context);
-    channels_.endpoint(call->endpoint)
-        .kv->async()
-        ->Txn(&call->context, &call->request, &call->response,
-              [this, call](const grpc::Status& status) mutable { Answered(std::move(call), status); });
+    Send(std::move(call));
   }
+}
+
+void EtcdRequestStore::Send(std::shared_ptr<Call> call) {
+  call->endpoint = channels_.present();
+  call->request = codec_.Encode(call->operation.operation, id_);
+  SetTimeout(absl::Milliseconds(options_.call_timeout_ms), &call->context);
+  Call* const sent = call.get();
+  channels_.endpoint(sent->endpoint)
+      .kv->async()
+      ->Txn(&sent->context, &sent->request, &sent->response,
+            [this, call = std::move(call)](const grpc::Status& status) mutable {
+              Answered(std::move(call), status);
+            });
 }
 
 // Destroys the call before this object can be destroyed. The call's context holds the channel, and a thread
@@ -168,6 +176,20 @@ void EtcdRequestStore::Answered(std::shared_ptr<Call> call, const grpc::Status& 
   } else {
     answer.number = call->operation.number;
     answer.status = std::move(result);
+  }
+  // A full etcd refuses a creation even if the record exists, but a repeated call must get its outcome.
+  const auto* create = std::get_if<CreateRecord>(&call->operation.operation);
+  if (create != nullptr && absl::IsResourceExhausted(answer.status)) {
+    auto read = std::make_shared<Call>();
+    read->sequence = call->sequence;
+    read->operation = {call->operation.number, GetRecord{create->id}};
+    read->refusal = answer.status;
+    call.reset();
+    return Send(std::move(read));
+  }
+  if (!call->refusal.ok() && answer.status.ok()) {
+    if (answer.record) answer.verdict = StoreAnswer::Verdict::kConflict;
+    if (answer.verdict == StoreAnswer::Verdict::kDone) answer.status = call->refusal;
   }
   std::vector<OperationOrder::Begun> begun;
   {

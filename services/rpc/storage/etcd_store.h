@@ -63,6 +63,7 @@ class EtcdRequestStore : public RequestStore {
   void Finish(EtcdLease::End end);
   std::vector<OperationOrder::Begun> TakeReady() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Send(std::vector<OperationOrder::Begun> begun);
+  void Send(std::shared_ptr<Call> call);
   void Answered(std::shared_ptr<Call> call, const grpc::Status& status) ABSL_LOCKS_EXCLUDED(mutex_);
   void Deliver() ABSL_LOCKS_EXCLUDED(mutex_);
 

@@ -119,6 +119,13 @@ std::vector<StoreAnswer> LocalRequestStore::RunGroup(const std::vector<NumberedO
 StoreAnswer LocalRequestStore::Apply(const NumberedOperation& operation, uint64_t* free_bytes) {
   StoreAnswer answer;
   if (const uint64_t needed_bytes = RoomFor(operation.operation); *free_bytes < needed_bytes) {
+    // A repeated call needs no room, and must get its stored outcome.
+    if (const auto* create = std::get_if<CreateRecord>(&operation.operation)) {
+      answer = records_->Apply({operation.number, GetRecord{create->id}});
+      answer.status = PermanentError(answer.status);
+      if (answer.record) answer.verdict = StoreAnswer::Verdict::kConflict;
+      if (!answer.status.ok() || answer.verdict != StoreAnswer::Verdict::kDone) return answer;
+    }
     answer.number = operation.number;
     answer.status =
         StoreIsFull(absl::StrCat("the disk of the request store is full: ", *free_bytes,

@@ -80,6 +80,7 @@ TEST(LocalRequestStoreFullDiskTest, RejectsNewRecordsButStoresOutcomes) {
   free_bytes = 0;
   EXPECT_EQ(ErrorReason(client.Do(ReplaceRecord{Id(1), revision, "outcome"}).status), "REQUEST_STORE_FULL");
   EXPECT_TRUE(client.Do(GetRecord{Id(1)}).record.has_value());
+  EXPECT_EQ(client.Do(CreateRecord{Id(1), "again"}).verdict, StoreAnswer::Verdict::kConflict);
   free_bytes = LocalRequestStore::kDiskReserveBytes - 1;
   EXPECT_EQ(ErrorReason(client.Do(CreateRecord{Id(2), "refused"}).status), "REQUEST_STORE_FULL");
   EXPECT_EQ(ErrorReason(client.Do(CheckRoom{}).status), "REQUEST_STORE_FULL");

@@ -95,10 +95,14 @@ absl::StatusOr<std::string> RecordFiles::Read(const File& file) const {
   const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   const int error = fd < 0 ? errno : ReadToEnd(fd, &bytes);
   if (fd >= 0) close(fd);
-  if (error != 0 && error != ENOENT) return TemporaryFailure("read", path, error);
+  // Any other error concerns only this file. Retries would not end it, and would hold up other calls.
+  if (error == EMFILE || error == ENFILE || error == ENOMEM || error == EINTR)
+    return TemporaryFailure("read", path, error);
   if (error == 0 && XXH3_64bits(bytes.data(), bytes.size()) == file.checksum) return bytes;
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("the stored outcome in ", path, " is missing or damaged"));
+                   error == 0 || error == ENOENT
+                       ? absl::StrCat("the stored outcome in ", path, " is missing or damaged")
+                       : DescribeFailure("read the stored outcome in", path, error));
 }
 
 void RecordFiles::Remove(uint64_t number) {

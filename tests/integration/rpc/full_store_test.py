@@ -60,6 +60,9 @@ class FullStoreTests:
         servers = self.start_servers()
         server = servers[0]
 
+        earlier = {"request_id": "earlier", "method": "add", "params": {"a": 1, "b": 2}}
+        server.post("lamppost.rpc.v1.FunctionService/Call", **earlier)
+
         with concurrent.futures.ThreadPoolExecutor() as pool:
             try:
                 running = [pool.submit(self.call, server, "running")]
@@ -70,6 +73,8 @@ class FullStoreTests:
                 self.fill()
                 wait_for("all servers to be unhealthy", lambda: not any(each.is_ready() for each in servers))
                 self.assert_fails(self.call(server, "new"), "REQUEST_STORE_FULL")
+                self.assertEqual(server.post("lamppost.rpc.v1.FunctionService/Call", **earlier)["outcome"]["result"], 3)
+                self.assertEqual(server.cli("outcome", "earlier", "-o", "raw").strip(), "3")
             finally:
                 gate.touch()
             self.assert_fails(running[0].result(), "STORAGE_FAILED")
