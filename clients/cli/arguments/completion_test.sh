@@ -61,7 +61,7 @@ expect "delay" lamppost --timeout put fault dela
 expect "delay" lamppost --node http://127.0.0.1:8000 fault dela
 expect "delay" lamppost --node http://127.0.0.1:8000,http://127.0.0.1:8001 -v fault dela
 expect "persist" lamppost pers
-expect "--if-absent --if-present --if-version" lamppost put --if
+expect "--if-absent --if-present --if-value --if-version" lamppost put --if
 expect "incr" lamppost map i
 expect "save" lamppost snapshot s
 expect "--for" lamppost fault delay --fo

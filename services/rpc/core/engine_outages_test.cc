@@ -32,7 +32,7 @@ class EngineOutageTest : public ::testing::Test {
 
   const absl::Status full_ = StoreIsFull("no room");
   const absl::Status unreachable_ = absl::UnavailableError("away");
-  const EngineOptions options_;
+  const EngineOptions options_ = {};
   RecordTable table_;
   testing::EngineServer server_{&table_, "S"};
 };
