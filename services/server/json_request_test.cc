@@ -49,13 +49,20 @@ class JsonRequestTest : public ::testing::Test {
 TEST_F(JsonRequestTest, AgreesWithTheLibrary) {
   for (const char* params :
        {"{}", "null", R"({"a":[1,-2.5e3,null,true,"\"\u0000é",[],{}],"":{"b":[[{"c":0}]]}})",
-        R"({"large":9007199254740993,"larger":123456789012345678901234567890})"}) {
+        R"({"large":9007199254740992,"larger":123456789012345678901234567890.0})"}) {
     ExpectTheResultOfTheLibrary<rpc::v1::CallRequest>(absl::StrCat(
         R"({"request_id":"r","params":)", params, R"(,"clock":{"counter":18446744073709551615}})"));
   }
   ExpectTheResultOfTheLibrary<kv::v1::WriteRequest>(R"({"replicas":2e0,"operations":[
       {"put":{"key":"\ud83d\ude00","value":{"data":"AP8="},"ttl":"1.5s"}},
       {"increment":{"key":"n","delta":-9223372036854775808,"expiresAt":"2030-01-01T00:00:00Z"}}]})");
+}
+
+TEST_F(JsonRequestTest, RejectsIntegersThatTheLibraryWouldRound) {
+  for (const char* number : {"9007199254740993", "-9007199254740993", "123456789012345678901234567890"}) {
+    const std::string mistake = MistakeIn(absl::StrCat(R"({"params":{"a":[{"b":)", number, "}]}}"));
+    EXPECT_NE(mistake.find("would be rounded"), std::string::npos) << number << ": " << mistake;
+  }
 }
 
 TEST_F(JsonRequestTest, LimitsTheDepthOutsideOfStrings) {

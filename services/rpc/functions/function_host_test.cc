@@ -119,7 +119,7 @@ limits() { grep -v 'core file' "/proc/$1/limits"; }
 }
 
 TEST_F(FunctionHostTest, ProgramsStartInTheWorkDirectoryAndFindFilesBesideTheManifest) {
-  WriteScript(directory_ + "/f", "cat >saved.json; cat \"$1\" >~/copy.json; echo 1\n");
+  WriteScript(directory_ + "/f", "cat >saved.json; cat \"$1\" >copy.json; [ ! ~ -ef . ] && echo 1\n");
   WriteManifest("text", "beside");
   WriteManifest("f.json", R"({"command": ["sh", "./f", "./text"]})");
   StartHost();
