@@ -190,7 +190,8 @@ FunctionError Worker::FailureAt(const ProgramEnd& end) const {
   if (failure_) return *failure_;
   FunctionError error = FailureOf(end);
   if (end.exceeded != ExceededLimit::kNone) return error;
-  if (output_closed_ && end.terminated && error.signal)
+  // A crash also closes the output, so the guard may send its signals to a worker that is already dying.
+  if (output_closed_ && end.terminated && (error.signal == SIGTERM || error.signal == SIGKILL))
     return WorkerFailed("the worker closed its standard output during the call");
   error.reason = reasons::kWorkerFailed;
   error.message = absl::StrCat("the worker ended during the call: ", error.message);
