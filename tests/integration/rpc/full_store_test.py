@@ -7,6 +7,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import time
 import unittest
 
 from tests.support.nodes import (NEW_MOUNTS, TIMEOUT_S, FunctionServer, Process, enter_namespace, reserve_port, start,
@@ -61,7 +62,15 @@ class FullStoreTests:
         server = servers[0]
 
         earlier = {"request_id": "earlier", "method": "add", "params": {"a": 1, "b": 2}}
-        server.post("lamppost.rpc.v1.FunctionService/Call", **earlier)
+
+        def replays_until_full():
+            """Also repeats the call while the server does not know yet that its store is full."""
+            was_ready = server.is_ready()
+            answer = server.post("lamppost.rpc.v1.FunctionService/Call", **earlier)
+            self.assertEqual(answer.get("outcome", {}).get("result"), 3, answer)
+            return not was_ready
+
+        replays_until_full()
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
             try:
@@ -70,10 +79,12 @@ class FullStoreTests:
                 running += [pool.submit(self.call, other, "running") for other in servers[1:]]
                 queued = pool.submit(self.call, server, "queued")
                 wait_for("the queue", lambda: server.metric('lamppost_rpc_waiting{function="deploy"}'))
-                self.fill()
+                filling, deadline = pool.submit(self.fill), time.monotonic() + TIMEOUT_S
+                while not replays_until_full():
+                    self.assertLess(time.monotonic(), deadline, "the server has stayed healthy")
+                filling.result()
                 wait_for("all servers to be unhealthy", lambda: not any(each.is_ready() for each in servers))
                 self.assert_fails(self.call(server, "new"), "REQUEST_STORE_FULL")
-                self.assertEqual(server.post("lamppost.rpc.v1.FunctionService/Call", **earlier)["outcome"]["result"], 3)
                 self.assertEqual(server.cli("outcome", "earlier", "-o", "raw").strip(), "3")
             finally:
                 gate.touch()
