@@ -28,7 +28,11 @@ work=$(mktemp -d "${TEST_TMPDIR:-/tmp}/docs.XXXXXX")
 pids=()
 finish() {
   local status=$?
-  [ "$status" = 0 ] || tail -n 20 "$work"/*.log || true
+  if [ "$status" != 0 ]; then
+    tail -n 20 "$work"/*.log || true
+    # The summary of ./run test shows only the last line.
+    echo "the latest command was '${command:-}', and the latest output ends with '$(tail -n 1 "$work/output" 2>/dev/null)'"
+  fi
   for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done
   for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
   rm -rf "$work"
