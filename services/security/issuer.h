@@ -44,6 +44,7 @@ class Issuer {
   // While the secret file is unusable, it goes on with the previous secrets.
   bool Refresh(absl::Time now);
 
+  const Secrets& secrets() const { return secrets_; }
   std::vector<TokenHash> AdminTokens() const;
 
  private:

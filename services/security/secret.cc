@@ -200,6 +200,13 @@ std::string Secret::AdminToken() const {
   return absl::StrCat("lpt_", absl::WebSafeBase64Escape(Derive(bytes_, kAdminTokenLabel, kSecretBytes)));
 }
 
+std::string Secret::Tag() const {
+  constexpr size_t kTagCharacters = 5;
+  static_assert(kTagCharacters * 6 <= kChecksumBytes * 8);
+  const std::string text = Text();
+  return text.substr(text.size() - kTagCharacters);
+}
+
 absl::StatusOr<Secrets> ParseSecrets(absl::string_view text) {
   Secrets secrets;
   int number = 0;

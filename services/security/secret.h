@@ -46,6 +46,9 @@ class Secret {
   Secret ForWitness() const;
   // Returns the token that gives full access to the servers with this secret.
   std::string AdminToken() const;
+  // Returns the last five characters of Text, by which a message can name a line of a secret file. They
+  // belong to the checksum, so they reveal no more than a certificate does.
+  std::string Tag() const;
 
   bool operator==(const Secret&) const = default;
 

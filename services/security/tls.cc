@@ -423,6 +423,7 @@ ServerTls::ServerTls(TlsFiles files, Identity self, std::unique_ptr<Issuer> issu
       issuer_(std::move(issuer)),
       https_(material.https),
       as_client_(material.as_client),
+      secrets_(issuer_ == nullptr ? Secrets() : issuer_->secrets()),
       gate_(material.policy),
       not_after_unix_s_(absl::ToUnixSeconds(material.not_after)) {
   CheckExpiry(absl::Now());
@@ -452,6 +453,7 @@ bool ServerTls::Reload() {
     absl::MutexLock lock(&mutex_);
     https_ = material->https;
     as_client_ = material->as_client;
+    if (issuer_ != nullptr) secrets_ = issuer_->secrets();
   }
   gate_.Replace(material->policy);
   not_after_unix_s_ = absl::ToUnixSeconds(material->not_after);

@@ -25,6 +25,7 @@
 #include "services/security/access.h"
 #include "services/security/certificate.h"
 #include "services/security/gate.h"
+#include "services/security/secret.h"
 
 namespace lamppost::security {
 
@@ -148,6 +149,12 @@ class ServerTls {
     absl::MutexLock lock(&mutex_);
     return https_;
   }
+  // The secrets that the gate trusts; none for a server with certificates of its own. They change only with
+  // Gate::policy_number.
+  Secrets secrets() const {
+    absl::MutexLock lock(&mutex_);
+    return secrets_;
+  }
   Gate* gate() { return &gate_; }
   const Gate* gate() const { return &gate_; }
   // Expiry of the certificate, or of its authority if that is earlier.
@@ -169,6 +176,7 @@ class ServerTls {
   mutable absl::Mutex mutex_;
   std::shared_ptr<SSL_CTX> https_ ABSL_GUARDED_BY(mutex_);
   ClientMaterial as_client_ ABSL_GUARDED_BY(mutex_);
+  Secrets secrets_ ABSL_GUARDED_BY(mutex_);
   Gate gate_;
   std::atomic<int64_t> not_after_unix_s_;
   absl::Time warned_ = absl::InfinitePast();  // Watch thread only, like the next member.

@@ -30,6 +30,8 @@ struct ServerFacts {
   std::set<std::string> peers =
       {};  // Their ids. "" stands for the addresses at which no node has answered yet.
   std::set<std::string> reached_peers = {};
+  bool serves_alone = false;       // No other node could take its clients over.
+  bool has_deleted_files = false;  // Its store exists only while its process runs.
 
   bool MayLackWrites() const { return is_pair && !is_primary && !is_new; }
   // Only a restored store has a cluster id before it has met its peer.
@@ -89,6 +91,12 @@ struct DataExchange {
   std::set<std::string> predecessors = {};
 };
 
+// Restarts the server, so that it takes its changed settings.
+struct Restart {
+  bool is_confirmed = false;    // The user has agreed to it although the node serves alone.
+  std::string former_settings;  // The content of the server's file before this run.
+};
+
 // The steps at this host, in their order. After an interruption at any point, the same request leads to the
 // steps that are missing.
 struct HostChanges {
@@ -97,6 +105,7 @@ struct HostChanges {
   std::optional<Server> replaced = {};
   std::vector<SetupFile> files = {};
   std::optional<DataExchange> data = {};
+  std::optional<Restart> restart = {};  // The first of the commands does it.
   std::vector<std::vector<std::string>> commands = {};
 };
 

@@ -57,6 +57,10 @@ struct SetupPlan {
 // changes only what the request names. Errors as for Refusal.
 absl::StatusOr<SetupPlan> PlanSetup(const SetupRequest& request, SetupHost* host);
 
+// Call it between the files and the commands of the plan, because a peer may have failed since the planning.
+// Returns a Refusal if the plan restarts a node that must now go on running. May ask the user.
+absl::Status RecheckRestart(const SetupPlan& plan, SetupHost* host);
+
 }  // namespace lamppost::cli
 
 #endif  // LAMPPOST_CLIENTS_CLI_SETUP_PLAN_H_
