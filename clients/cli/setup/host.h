@@ -23,6 +23,7 @@ struct ServerFacts {
   std::string id;
   bool serves_redis = false;
   bool has_witness = false;
+  std::string witness_url = {};
   bool is_pair = false;
   std::string cluster_id = {};  // Empty: none yet.
   bool is_primary = false;

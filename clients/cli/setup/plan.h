@@ -58,7 +58,7 @@ struct SetupPlan {
 absl::StatusOr<SetupPlan> PlanSetup(const SetupRequest& request, SetupHost* host);
 
 // Call it between the files and the commands of the plan, because a peer may have failed since the planning.
-// Returns a Refusal if the plan restarts a node that must now go on running. May ask the user.
+// Returns a Refusal if the plan restarts a node that must now go on running.
 absl::Status RecheckRestart(const SetupPlan& plan, SetupHost* host);
 
 }  // namespace lamppost::cli
