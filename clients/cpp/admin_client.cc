@@ -229,16 +229,16 @@ SnapshotClient::SnapshotClient(const ClientOptions& options, const ClientEnviron
 
 SnapshotClient::~SnapshotClient() = default;
 
-Result<v1::SnapshotResponse> SnapshotClient::Fetch(const v1::Session& session, SnapshotReceiver* receiver,
+Result<v1::SnapshotResponse> SnapshotClient::Fetch(v1::SnapshotRequest request, SnapshotReceiver* receiver,
                                                    const CallOptions& call) {
-  v1::SnapshotRequest request;
-  *request.mutable_session() = session;
+  const v1::SnapshotCondition condition = request.condition();
   const std::optional<int64_t> timeout_ms = call.timeout_ms ? call.timeout_ms : timeout_ms_;
   const int64_t started_ms = time_->NowMs();
   Result<v1::SnapshotResponse> result;
   const CallSpec spec{"Snapshot", CallKind::kRead, "", timeout_ms};
   CallEnd end = connection_.Call(spec, [&](size_t node, uint64_t clock, int64_t silence_ms) {
     request.mutable_clock()->set_counter(clock);
+    request.set_condition(node == 0 ? condition : v1::SNAPSHOT_CONDITION_SERVING);
     std::optional<int64_t> remaining_ms;
     if (timeout_ms) remaining_ms = std::max<int64_t>(1, *timeout_ms - (time_->NowMs() - started_ms));
     return FetchFrom(links_[node].get(), request, silence_ms, remaining_ms, receiver, &result.response);

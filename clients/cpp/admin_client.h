@@ -103,9 +103,12 @@ class SnapshotClient {
   SnapshotClient& operator=(const SnapshotClient&) = delete;
 
   // Downloads a snapshot. If the result is ok, the receiver has a complete file, whose contents it has to
-  // verify itself (services/kv/snapshot). The session may be empty; see SnapshotRequest. The response is the
-  // last message of the stream. Errors are those of Client and of the receiver.
-  Result<v1::SnapshotResponse> Fetch(const v1::Session& session, SnapshotReceiver* receiver,
+  // verify itself (services/kv/snapshot). Overwrites the request's clock. The response is the last message of
+  // the stream. Errors are those of Client and of the receiver.
+  //
+  // The request's condition holds for the first node. Any other node must serve, because it may be outdated
+  // without knowing it.
+  Result<v1::SnapshotResponse> Fetch(v1::SnapshotRequest request, SnapshotReceiver* receiver,
                                      const CallOptions& call = {});
 
  private:

@@ -64,6 +64,7 @@ inline constexpr char kFieldInvalid[] = "FIELD_INVALID";
 inline constexpr char kFieldsMissing[] = "FIELDS_MISSING";
 inline constexpr char kFileNotWritten[] = "FILE_NOT_WRITTEN";
 inline constexpr char kFileUnreadable[] = "FILE_UNREADABLE";
+inline constexpr char kFilesDeleted[] = "FILES_DELETED";
 inline constexpr char kFormatUnknown[] = "FORMAT_UNKNOWN";
 inline constexpr char kFunctionsDirUnusable[] = "FUNCTIONS_DIR_UNUSABLE";
 inline constexpr char kFunctionBusy[] = "FUNCTION_BUSY";
@@ -212,6 +213,7 @@ inline constexpr char kWatchesExhausted[] = "WATCHES_EXHAUSTED";
 inline constexpr char kWatchScopeInvalid[] = "WATCH_SCOPE_INVALID";
 inline constexpr char kWatchTooOld[] = "WATCH_TOO_OLD";
 inline constexpr char kWorkerFailed[] = "WORKER_FAILED";
+inline constexpr char kWritesMissing[] = "WRITES_MISSING";
 inline constexpr char kWrongType[] = "WRONG_TYPE";
 
 }  // namespace lamppost::reasons

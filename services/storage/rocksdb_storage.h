@@ -31,6 +31,7 @@ namespace lamppost::kv {
 
 class Compactor;
 class LogEnd;
+class StoreFiles;
 
 // Rejects gaps between RocksDB's write-ahead logs.
 //
@@ -171,13 +172,22 @@ class RocksDbStorage : public Storage {
   // for them. Thread-safe.
   void StopCompactions();
 
-  // As Compactor::CheckSpace. Committing thread only.
+  // Looks for files of the store that were deleted, moved or replaced. Reads and commits then still work, but
+  // the store may not open again; see store_files.h. Thread-safe.
+  void CheckFiles();
+  // Whether CheckFiles or an access has found such a file. Never becomes false again. Does not block.
+  bool AreFilesDeleted() const;
+
+  // As Compactor::CheckSpace, but 0 once a store without a directory has used up its memory. Committing
+  // thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
 
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;
   // Estimates the size of keys and values on disk. Cheap. Thread-safe.
   uint64_t EstimatedDataBytes() const;
+  // The same without compression. May read the disk. Thread-safe.
+  uint64_t EstimatedRawBytes() const;
 
  private:
   class Reader;
@@ -203,6 +213,8 @@ class RocksDbStorage : public Storage {
   RecordCache record_cache_;
   std::shared_ptr<rocksdb::Cache> block_cache_;
   WalContinuity wal_continuity_;
+  std::shared_ptr<StoreFiles> files_;
+  std::unique_ptr<rocksdb::Env> env_;  // Gives files_ to RocksDB.
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<LogEnd> log_end_;
@@ -214,6 +226,7 @@ class RocksDbStorage : public Storage {
   uint64_t syncs_begun_ ABSL_GUARDED_BY(sync_mutex_) = 0;
   uint64_t syncs_ended_ ABSL_GUARDED_BY(sync_mutex_) = 0;
   rocksdb::Status sync_status_ ABSL_GUARDED_BY(sync_mutex_);  // The first error.
+  std::atomic<bool> are_compactions_stopped_{false};
   bool is_latest_ = false;
   bool is_marked_ = false;           // True if every commit updates the mark.
   rocksdb::WriteBatch write_batch_;  // Reused for its memory. Committing thread only.

@@ -73,13 +73,15 @@ enum class SnapshotAction { kSave, kRotate, kVerify, kRestore };
 
 struct SnapshotArguments {
   SnapshotAction action = SnapshotAction::kSave;
-  std::string file;              // For rotate: the folder.
-  std::string keep = "7";        // For rotate. Unchecked, because CLI11 would ignore an invalid variable.
-  std::string command;           // For rotate. May be empty.
-  std::string data_directory;    // For restore.
-  std::string node_id;           // For restore.
-  std::string cluster;           // For restore. Empty: as in the snapshot.
-  bool is_same_cluster = false;  // For restore.
+  std::string file;        // For rotate: the folder.
+  std::string keep = "7";  // For rotate. Unchecked, because CLI11 would ignore an invalid variable.
+  std::string command;     // For rotate. May be empty.
+  std::string command_timeout = "4h";  // For rotate. Unchecked, like `keep`.
+  bool is_as_is = false;               // For save.
+  std::string data_directory;          // For restore.
+  std::string node_id;                 // For restore.
+  std::string cluster;                 // For restore. Empty: as in the snapshot.
+  bool is_same_cluster = false;        // For restore.
 };
 
 // Adds the commands. `arguments` must outlive the app.

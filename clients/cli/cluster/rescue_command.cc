@@ -218,7 +218,9 @@ class RescueAtNode : private client::SnapshotReceiver, private kv::SnapshotSink 
     const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
     if (!answer.ok()) return context_->Report(FailureOf(answer));
     serves_with_witness_ = answer.response.pair().has_witness() && !answer.response.pair().primary().empty();
-    const auto fetched = context_->MakeSnapshotClient()->Fetch({}, this, {context_->RemainingMs()});
+    kv::v1::SnapshotRequest request;
+    request.set_condition(kv::v1::SNAPSHOT_CONDITION_CONFIRMED);
+    const auto fetched = context_->MakeSnapshotClient()->Fetch(request, this, {context_->RemainingMs()});
     if (!fetched.ok()) return context_->Report(FailureOf(fetched));
     if (absl::Status status = snapshot_->Finish(); !status.ok()) return context_->Report(status);
     const absl::Status read = kv::ReadDamagedStore(

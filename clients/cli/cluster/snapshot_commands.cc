@@ -131,8 +131,9 @@ int Save(Context* context, const std::string& file, SavedSnapshot* saved) {
   const auto output = AtomicFile::Create(file);
   if (!output.ok()) return context->ReportUsage(output.status().message());
   FileReceiver receiver(context, output->get());
-  const auto result =
-      context->MakeSnapshotClient()->Fetch(context->session(), &receiver, {context->RemainingMs()});
+  kv::v1::SnapshotRequest request;
+  *request.mutable_session() = context->session();
+  const auto result = context->MakeSnapshotClient()->Fetch(request, &receiver, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
   const absl::StatusOr<kv::SnapshotFacts> facts = receiver.Finish();
   if (!facts.ok()) return context->Report(facts.status());

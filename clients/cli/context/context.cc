@@ -176,8 +176,9 @@ std::unique_ptr<client::AdminClient> Context::MakeAdminClientOf(const Address& n
 }
 
 // Without --timeout, a snapshot has no time limit as long as data arrives.
-std::unique_ptr<client::SnapshotClient> Context::MakeSnapshotClient() {
+std::unique_ptr<client::SnapshotClient> Context::MakeSnapshotClient(const std::vector<Address>& further) {
   client::ClientOptions options = MakeOptions();
+  options.nodes.insert(options.nodes.end(), further.begin(), further.end());
   options.timeout_ms = arguments_.timeout_ms;
   // A node that refuses is asked for a minute, which must not look like a hang.
   const auto say_why_waiting = [this](const client::AttemptReport& report) {

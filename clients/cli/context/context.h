@@ -71,7 +71,8 @@ class Context {
   // Creates a client that uses a single node and makes at most two attempts, so that a command that queries
   // every node does not wait long for an unreachable one.
   std::unique_ptr<client::AdminClient> MakeAdminClientOf(const Address& node);
-  std::unique_ptr<client::SnapshotClient> MakeSnapshotClient();
+  // Creates a client that uses all nodes, and then these further ones.
+  std::unique_ptr<client::SnapshotClient> MakeSnapshotClient(const std::vector<Address>& further = {});
   // Creates a client that lets gRPC select one of the servers. If `attempts_max` is 0, --retries limits the
   // attempts. Without --retries, only the timeout does.
   std::unique_ptr<client::FunctionClient> MakeFunctionClient(const std::vector<Address>& servers,

@@ -59,6 +59,8 @@ class AtomicFile {
   absl::Status Commit();
   // Discards the appended bytes. Fails as Append does if they were written directly.
   absl::Status Restart();
+  // The descriptor of the open file, for questions about its disk.
+  int descriptor() const { return fileno(file_); }
 
  private:
   enum class Kind { kInPlace, kTemporary, kUnnamed };

@@ -105,6 +105,7 @@ struct DriverOptions {
   std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
   // Returns how many of the free bytes the store does not need for itself. Empty: all.
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
+  std::function<bool()> are_files_deleted;  // See RawNode::FreeSpace. Must not block. Empty: never.
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each input with the new entries of Output::key_changes, which may be none, and after each

@@ -73,6 +73,8 @@ v1::NodeState ToProto(NodeState state) {
       return v1::NODE_STATE_DAMAGED;
     case NodeState::kDuplicate:
       return v1::NODE_STATE_DUPLICATE;
+    case NodeState::kFilesDeleted:
+      return v1::NODE_STATE_FILES_DELETED;
   }
   return v1::NODE_STATE_UNSPECIFIED;
 }

@@ -70,6 +70,7 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
     case NodeState::kDiskFullAndBehind:
     case NodeState::kDamaged:
     case NodeState::kDuplicate:
+    case NodeState::kFilesDeleted:
       return notices->Alive(Readiness::kReady, now_ms, NameOf(state));
     case NodeState::kNotAMember:
       return notices->Alive(Readiness::kReady, now_ms,

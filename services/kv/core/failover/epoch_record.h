@@ -32,6 +32,10 @@ struct EpochRecord {
   // The parts of unfinished catch-ups that count as data, as in DataState::received. The node has served or
   // has been in sync with them, or they come from a snapshot.
   VersionVector accepted_parts;
+  // The pair has served without this store, which has neither served nor been in sync since.
+  bool has_missed_writes = false;
+  // The latest value of `store` that the node has seen in the witness's record. 0: none.
+  uint64_t recorded_store = 0;
 
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };

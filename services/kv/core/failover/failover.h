@@ -195,6 +195,8 @@ class Failover {
   bool MayServe() const { return primary() != nullptr && (has_claim_ || HasInSyncPeer()); }
   bool AwaitsRelease() const { return witness_ && witness_->AwaitsRelease(); }
   bool MustRefuse() const;
+  void NoteMissedWrites();
+  Freshness freshness() const;
   void UpdateRoute();
   void UpdateReport();
   void AddEcho(Heartbeat* heartbeat);

@@ -34,6 +34,7 @@ class FailoverReport {
     bool refuses;                 // See Route::Kind::kRefuse.
     Loss loss;                    // For which the node waits, whichever node has found it.
     uint64_t waits_for_timer_ms;  // How long the node has been without a primary and a witness; otherwise 0.
+    Freshness freshness = Freshness::kAsking;
   };
 
   // All arguments must outlive this object.

@@ -74,6 +74,13 @@ struct LossStatus {
   friend bool operator==(const LossStatus&, const LossStatus&) = default;
 };
 
+// What a node knows about the acknowledged writes of its pair. It decides only about backups.
+enum class Freshness : uint8_t {
+  kAsking,    // The node has just started, so its peer or the witness may still bring news.
+  kCurrent,   // It knows of no such write that it lacks, even if it may not serve.
+  kOutdated,  // It lacks some, or the pair has served without it.
+};
+
 struct FailoverStatus {
   std::string primary;  // The node that runs the commands of this node's clients. Empty: none.
   // The newest epoch that this node knows, and its in-sync set. The set includes the primary, and is sorted.
@@ -88,6 +95,7 @@ struct FailoverStatus {
   uint64_t undone_keys = 0;
   std::optional<WitnessStatus> witness;
   std::optional<LossStatus> loss;  // Only with Route::Kind::kRefuse.
+  Freshness freshness = Freshness::kAsking;
 
   friend bool operator==(const FailoverStatus&, const FailoverStatus&) = default;
 };

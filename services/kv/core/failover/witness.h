@@ -91,6 +91,10 @@ class Witness {
   std::optional<std::vector<std::string>> NamedSinceStartOfPeer() const;
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
+  // Whether the record is known, and has this node's store under this name.
+  bool NamesOwnStore(uint64_t store) const;
+  // Whether the record is known, and names any store.
+  bool NamesAnyStore() const { return !stores_.empty(); }
   // Whether the record names kRestoredPair.
   bool IsPairReplaced() const;
   // For people: why a node without a claim gets none.

@@ -105,6 +105,9 @@ class RawNode {
     uint64_t free_bytes;
     uint64_t spare_bytes;  // The free bytes that the store does not need for itself.
     uint64_t reserve_bytes;
+    // The store would not survive a restart. The node then acknowledges no write of a client, but stays a
+    // replica while it has room, because its memory may become the last copy.
+    bool are_files_deleted = false;
   };
 
   // The storage must outlive the node. failover: unset if the node has no primary. Errors as for

@@ -32,6 +32,7 @@ enum class Exempt {
   // an absent member blocks expiry.
   kDeletions,
   kDeletionsAndPeers,  // Also all other messages. Expiry needs them, because they may extend a value.
+  kPeers,              // All messages, but no deletions of clients.
 };
 
 class LocalNode {
@@ -126,7 +127,9 @@ class LocalNode {
   // Whether the node can store at least deletions and its own records.
   bool CanStore() const { return !write_refusal_ || exempt_ != Exempt::kNothing; }
   bool CanStoreAll() const { return !write_refusal_; }
-  bool CanStoreValuesOfPeers() const { return !write_refusal_ || exempt_ == Exempt::kDeletionsAndPeers; }
+  bool CanStoreValuesOfPeers() const {
+    return !write_refusal_ || exempt_ == Exempt::kDeletionsAndPeers || exempt_ == Exempt::kPeers;
+  }
   void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) {
     free_disk_bytes_ = bytes;
     spare_disk_bytes_ = spare_bytes;

@@ -32,6 +32,8 @@ const char* NameOf(NodeState state) {
       return "damaged";
     case NodeState::kDuplicate:
       return "duplicate";
+    case NodeState::kFilesDeleted:
+      return "files_deleted";
   }
   return "";
 }
@@ -70,6 +72,8 @@ absl::Status CheckState(NodeState state, Need need) {
                         "its store is damaged and must be copied from a peer");
     case NodeState::kDuplicate:
       return fails_from(Need::kValues, reasons::kDuplicateNodeId, "another process has its node id");
+    case NodeState::kFilesDeleted:
+      return fails_from(Need::kHealth, reasons::kFilesDeleted, "files of its store were deleted");
   }
   return absl::OkStatus();
 }

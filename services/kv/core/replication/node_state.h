@@ -26,7 +26,8 @@ enum class NodeState : uint8_t {
   kDiskFull,
   kDiskFullAndBehind,  // It has no room for the writes of its peers either.
   kDamaged,
-  kDuplicate,  // Its peers know another process with its node id.
+  kDuplicate,     // Its peers know another process with its node id.
+  kFilesDeleted,  // Its store lasts only as long as its process.
 };
 
 // As in the status: "catching_up".
@@ -39,7 +40,7 @@ enum class Need {
   kHealth,  // It is a health check.
 };
 // Fails with a retry delay unless the state meets the need. RESOURCE_EXHAUSTED: DISK_FULL. UNAVAILABLE:
-// STARTING, FILLING, NOT_A_MEMBER, DUPLICATE_NODE_ID.
+// STARTING, FILLING, NOT_A_MEMBER, DUPLICATE_NODE_ID, FILES_DELETED.
 absl::Status CheckState(NodeState state, Need need);
 
 }  // namespace lamppost::kv
