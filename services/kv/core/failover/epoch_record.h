@@ -15,11 +15,12 @@
 namespace lamppost::kv {
 
 struct EpochRecord {
-  // These four as in ElectionState.
+  // These five as in ElectionState.
   uint64_t fence = 1;
   uint64_t claims = 0;
   Epoch epoch;
   bool is_store_new = false;
+  bool is_store_blank = false;
   Loss loss = Loss::kNone;  // For which the node waits, whichever node has found it. Never kUnknown.
   // These two as in WitnessState.
   std::string witness_url;
@@ -32,6 +33,12 @@ struct EpochRecord {
   // The parts of unfinished catch-ups that count as data, as in DataState::received. The node has served or
   // has been in sync with them, or they come from a snapshot.
   VersionVector accepted_parts;
+  // The node has had a claim, and has since then neither followed its peer nor had it in sync.
+  bool has_claimed_last = false;
+  // Only one of the two nodes has a witness, and the peer may serve alone; see Failover::CompareWitnesses.
+  bool yields_to_peer = false;
+  bool has_abandoned_copy = false;  // See Replica::AbandonCopy.
+  std::string own_address;          // The latest Heartbeat::receiver_address. Empty without a witness.
   // The pair has served without this store, which has neither served nor been in sync since.
   bool has_missed_writes = false;
   // The latest value of `store` that the node has seen in the witness's record. 0: none.

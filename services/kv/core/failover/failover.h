@@ -60,7 +60,8 @@ class Failover {
   // Accepts a pending loss, and lets this node serve alone. Writes that only the peer has or had are missing
   // then. With a witness, this holds whatever the record says, also after restarts, until a peer is in sync.
   // FAILED_PRECONDITION (MEMBER_IS_LIVE): the peer answers, and this is not the node to force after a loss.
-  // Errors of CheckReady, also while the node still receives writes that the peer has.
+  // Errors of CheckReady, also while the node still receives writes that the peer has. If the peer does not
+  // answer, a node that was copying from it goes on with the part that it has.
   absl::Status Force();
   // Some node has opened a link to this one.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
@@ -146,6 +147,8 @@ class Failover {
   void UpdateInSync();
   void ConfigureReplica();
   void UpdateLoss();
+  void NoteAddresses();
+  void LeaveNewStore();
   Loss FindOwnLoss() const;
   void Decide();
   void SettleUnconfirmed(const Contact& peer);
@@ -170,6 +173,7 @@ class Failover {
   void ContinueResignation(Primary* primary);
 
   void PursueClaim();
+  void CompareWitnesses();
   Aim ChooseAim() const;
   void AskWitness(Aim aim);
   Authority authority() const;
@@ -218,7 +222,9 @@ class Failover {
   bool has_claim_ = false;    // Only with Aim::kClaim, and then the node is the primary. It is never stored.
   bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
   bool has_stopped_ = false;
-  Loss pending_loss_;  // That of this store or of its peer; see UpdateLoss.
+  bool abandons_copy_ = false;    // From Force until the next Step.
+  bool has_begun_blank_ = false;  // As in FailoverReport::Situation.
+  Loss pending_loss_;             // That of this store or of its peer; see UpdateLoss.
 
   uint64_t stepped_ms_ = 0;  // The latest Step.
   uint64_t alive_ms_ = 0;    // The same, or the latest KeepAlive without a long pause before it.

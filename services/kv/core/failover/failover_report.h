@@ -31,9 +31,11 @@ class FailoverReport {
     bool is_ready;           // As in FailoverStatus, but only for now.
     bool has_in_sync_peer;
     bool has_whole_transactions;
-    bool refuses;                 // See Route::Kind::kRefuse.
-    Loss loss;                    // For which the node waits, whichever node has found it.
-    uint64_t waits_for_timer_ms;  // How long the node has been without a primary and a witness; otherwise 0.
+    bool refuses;                  // See Route::Kind::kRefuse.
+    Loss loss;                     // For which the node waits, whichever node has found it.
+    uint64_t waits_for_timer_ms;   // How long the node has been without a primary and a witness; otherwise 0.
+    bool yields_to_peer = false;   // As in EpochRecord.
+    bool has_begun_blank = false;  // This process has begun to serve with two blank stores, without a force.
     Freshness freshness = Freshness::kAsking;
   };
 

@@ -39,6 +39,7 @@ enum class Loss : uint8_t {
   kUnknown,       // Only the witness can tell, and it has not answered.
   kWritesOfPeer,  // The peer has served alone, and has then lost its store.
   kRestOfSync,    // The store has only a part of a Sync, whose sender has lost the rest.
+  kBothStores,    // Both stores are blank, but a pair has served at their addresses.
 };
 
 // What a node tells its peer about its witness.
@@ -64,7 +65,9 @@ struct ElectionState {
   std::string successor;     // It has stepped down in favour of this node. Usually empty.
   WitnessState witness;
   bool is_store_new = false;  // Stored. It has neither served nor been in sync.
-  Loss loss = Loss::kNone;    // Of its own store.
+  // Stored. The store is new, and did not begin with data, such as that of a snapshot.
+  bool is_store_blank = false;
+  Loss loss = Loss::kNone;  // Of its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
   // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives
@@ -95,6 +98,7 @@ struct Heartbeat {
   VersionVector partial_writes = {};  // Replica::PartiallySyncedOf the receiver.
   VersionVector accepted_parts = {};  // As in EpochRecord.
   bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
+  std::string receiver_address = {};  // At which the sender reaches the receiver.
 };
 
 struct OutgoingHeartbeat {

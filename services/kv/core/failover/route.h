@@ -62,6 +62,11 @@ struct WitnessStatus {
   bool is_forced = false;          // See Failover::Force.
   // For people: why the loss of a node could stop the service. Empty: the pair is protected.
   std::string problem;
+  // The node serves alone with the witness's claim, so no other node has or had further acknowledged writes.
+  bool vouches = false;
+  // This process has begun to serve with two blank stores while the witness did not answer. The witness has
+  // then turned out to know an earlier pair at these addresses.
+  bool knows_earlier_pair = false;
 
   friend bool operator==(const WitnessStatus&, const WitnessStatus&) = default;
 };

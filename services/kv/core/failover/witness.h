@@ -19,6 +19,10 @@
 // In the last three rows, an absent record is first created naming nobody. A late "if absent" can succeed at
 // a new disk of the witness, so it must not name a store.
 //
+// Empty stores draw a new cluster id, and so do not find the record of the stores that they replace. A node
+// that releases or has a claim therefore also *registers* the addresses of the pair, in a key of their own.
+// That key never changes, so a late call does no harm. It precedes "both", so a protected pair is registered.
+//
 // Pure; not thread-safe. Times are running times (failure_detector.h).
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
@@ -47,6 +51,9 @@ struct WitnessCall {
   uint64_t cluster_id = 0;                   // The witness has one record for each.
   std::optional<std::string> record = {};    // The text to write, possibly empty. Unset: the call reads.
   std::optional<Timestamp> if_version = {};  // For a write. Unset: only if the record is absent.
+  // Those of the two nodes, in any order, or none. A read also asks whether they are registered.
+  std::vector<std::string> addresses = {};
+  bool registers = false;  // The call registers the addresses instead. ABORTED: they already are.
 };
 
 struct WitnessAnswer {
@@ -58,6 +65,7 @@ struct WitnessAnswer {
   uint64_t incarnation = 0;               // Of the witness; not 0.
   std::optional<Timestamp> version = {};  // Unset: the record is absent.
   std::string record = {};
+  std::optional<bool> is_registered = {};  // Unset: the call had no addresses.
 };
 
 class Witness {
@@ -82,6 +90,8 @@ class Witness {
   std::optional<WitnessCall> TakeCall() { return std::exchange(call_, std::nullopt); }
   // While it is on, a claim needs no witness.
   void set_forced(bool is_forced) { is_forced_ = is_forced; }
+  // For the following calls; see WitnessCall.
+  void set_addresses(std::vector<std::string> addresses) { addresses_ = std::move(addresses); }
 
   bool has_claim() const { return has_claim_; }
   const WitnessState& state() const { return own_; }
@@ -89,6 +99,10 @@ class Witness {
   // Returns the node ids in the record, unless the latest successful read began before this node heard the
   // present process of its peer. An earlier process may have claimed after such a read.
   std::optional<std::vector<std::string>> NamedSinceStartOfPeer() const;
+  // Whether the latest successful read has found the addresses registered.
+  bool is_registered() const { return is_registered_.value_or(false); }
+  // Whether any read has found them registered while this pair had no record.
+  bool has_found_earlier_pair() const { return has_found_earlier_pair_; }
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
   // Whether the record is known, and has this node's store under this name.
@@ -102,9 +116,11 @@ class Witness {
   void FillStatus(bool are_both_in_sync, WitnessStatus* status) const;
 
  private:
-  enum class Phase { kIdle, kReading, kAwaitingEcho, kWriting };
+  enum class Phase { kIdle, kReading, kAwaitingEcho, kWriting, kRegistering };
 
   const Contact* peer() const { return detector_.peer(); }
+  bool IsCalling() const { return phase_ != Phase::kIdle && phase_ != Phase::kAwaitingEcho; }
+  bool MustRegister() const { return version_ && is_registered_ == false; }
   void Call(Phase phase, WitnessCall call);
   void Write(std::vector<std::string> stores);
   void Pause();
@@ -125,6 +141,7 @@ class Witness {
   WitnessState own_;
   const std::string store_;  // As the record names it.
   bool is_forced_;
+  std::vector<std::string> addresses_;
   Aim aim_ = Aim::kWatch;
   bool has_claim_ = false;  // Only with Aim::kClaim. It is never stored.
 
@@ -139,10 +156,12 @@ class Witness {
   // The latest news of the witness.
   std::string error_;                // Empty after an answer, and before the first result.
   std::vector<std::string> stores_;  // In the record.
-  // These three describe the latest successful read.
+  // These four describe the latest successful read.
   std::optional<Timestamp> version_;
   std::vector<std::string> read_node_ids_;
   uint64_t read_boot_id_ = 0;  // Its call_boot_id_.
+  std::optional<bool> is_registered_;
+  bool has_found_earlier_pair_ = false;
   // When the latest write began, and whether it has failed or was slow.
   uint64_t write_ms_ = 0;
   bool is_write_failing_ = false;

@@ -192,6 +192,13 @@ class Replica {
   void AbandonOrphanedFullSync() {
     if (HasOrphanedFullSync()) data_.CapGcWatermarks();
   }
+  // Stops filling, although a member may have the rest of the data. Implies KeepPartOfFirstCopy. REQUIRES:
+  // the node is not undoing.
+  void AbandonCopy();
+  // From now on, a part of the node's first copy does not make it filling. Call it again after a restart.
+  void KeepPartOfFirstCopy() { keeps_part_of_first_copy_ = true; }
+  // While it is on, a provisional cluster id stays so, unless a member has a final one.
+  void HoldClusterId(bool is_on) { holds_cluster_id_ = is_on; }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that
@@ -369,6 +376,8 @@ class Replica {
   Authority authority_ = Authority::kShared;
   ExpiryDuty expiry_duty_ = ExpiryDuty::kOwn;
   bool is_disk_short_ = false;
+  bool keeps_part_of_first_copy_ = false;
+  bool holds_cluster_id_ = false;
   uint64_t pruning_due_ms_ = 0;
   uint64_t merges_ = 0;
   uint64_t undos_ = 0;

@@ -19,7 +19,7 @@ namespace {
 static_assert(static_cast<int>(Role::kWaiting) == v1::FAILOVER_ROLE_UNSPECIFIED);
 static_assert(static_cast<int>(Role::kReplica) == v1::FailoverRole_MAX);
 static_assert(static_cast<int>(Loss::kNone) == v1::STORE_LOSS_UNSPECIFIED);
-static_assert(static_cast<int>(Loss::kRestOfSync) == v1::StoreLoss_MAX);
+static_assert(static_cast<int>(Loss::kBothStores) == v1::StoreLoss_MAX);
 static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::ServiceLevel_MAX);
 
 // Returns the part of the message that is invalid, or null.

@@ -54,14 +54,14 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
 }
 
 // Returns the keys in a file of certificates, which a renewal leaves as they are. Empty on errors.
-std::string ReadPublicKeys(const std::string& path) {
+std::vector<std::string> ReadPublicKeys(const std::string& path) {
   const auto certificates = security::ParseCertificates(security::ReadTextFile(path).value_or(""));
-  if (!certificates.ok()) return "";
-  std::string keys;
+  if (!certificates.ok()) return {};
+  std::vector<std::string> keys;
   for (const security::CertificatePtr& certificate : *certificates) {
     const ASN1_BIT_STRING* const key = X509_get0_pubkey_bitstr(certificate.get());
-    keys.append(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)),
-                static_cast<size_t>(ASN1_STRING_length(key)));
+    keys.emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)),
+                      static_cast<size_t>(ASN1_STRING_length(key)));
   }
   return keys;
 }
@@ -248,7 +248,8 @@ void WitnessLink::Send(const WitnessCall& call, WitnessCaller caller, uint64_t n
 void WitnessLink::FollowAuthorities(uint64_t now_ms) {
   if (options_.gate == nullptr || options_.gate->policy_number() == policy_number_) return;
   policy_number_ = options_.gate->policy_number();
-  const std::string previous = std::exchange(authority_keys_, ReadPublicKeys(options_.authorities_file));
+  const std::vector<std::string> previous =
+      std::exchange(authority_keys_, ReadPublicKeys(options_.authorities_file));
   if (authority_keys_ == previous || channel_ == nullptr) return;
   reconnect_ms_ = now_ms;
   reloaded_ms_ = now_ms + kReloadMsMax;

@@ -1,7 +1,7 @@
 // Carries the calls of core/failover/witness.h to the witness, a lamppost-kv with --as-witness.
 //
-// A write is a conditional Put. A read is a Get and a Status, and fails unless the witness is fit for its
-// task. No call is retried, and no call carries or moves a Lamport clock.
+// A write is a conditional Put. A read is a Get of each key and a Status, and fails unless the witness is fit
+// for its task. No call is retried, and no call carries or moves a Lamport clock.
 //
 // Each call cancels the previous one. Unless that one has succeeded, it also opens a new connection, so that
 // the back-off of TCP or gRPC never delays a claim.
@@ -39,6 +39,11 @@ struct WitnessCaller {
 
 // Returns OK if the node with this status may be the caller's witness. Errors as for WitnessAnswer.
 absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCaller& caller);
+
+// Returns the key in which a witness registers a pair. The order, the scheme and the case of the addresses do
+// not matter. authority: the public key that follows from the pair's secret, or empty.
+std::string RegistrationKey(const std::string& cluster, const std::vector<std::string>& addresses,
+                            absl::string_view authority);
 
 // Returns the cause that gRPC gives for an UNAVAILABLE call, in words that stay the same from call to call.
 // Null if the message has no such cause.
@@ -80,9 +85,9 @@ class WitnessLink {
   std::shared_ptr<grpc::Channel> channel_;  // Null before the first call.
   std::string target_;                      // Of channel_.
   uint64_t reconnect_ms_ = 0;
-  uint64_t policy_number_ = 0;  // Of the gate at the latest call.
-  std::string authority_keys_;  // At that time.
-  uint64_t reloaded_ms_ = 0;    // From then on, a handshake uses these authorities.
+  uint64_t policy_number_ = 0;               // Of the gate at the latest call.
+  std::vector<std::string> authority_keys_;  // At that time.
+  uint64_t reloaded_ms_ = 0;                 // From then on, a handshake uses these authorities.
   // The latest CauseOfUnavailability in the current series of UNAVAILABLE calls, or null. It keeps the error
   // stable while the addresses of a name take turns, and only some of them give a cause.
   std::atomic<const char*> cause_{nullptr};
