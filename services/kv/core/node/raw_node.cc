@@ -79,11 +79,10 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
   RunReadOnly();
 }
 
-absl::Status RawNode::Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries,
-                             bool is_last) {
-  absl::Status status = replica_->Rescue(store, std::move(to), std::move(entries), is_last);
+absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
+  absl::StatusOr<bool> is_merged = replica_->Rescue(std::move(part));
   AnnounceKeyChanges();
-  return status;
+  return is_merged;
 }
 
 // | the write    | waits while                                                                        |

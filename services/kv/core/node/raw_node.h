@@ -159,7 +159,8 @@ class RawNode {
   void Receive(LinkId link, const SyncMessage& message);
   void NoteFrame(uint64_t frame) { replica_->NoteFrame(frame); }
   void InboundDown(LinkId link) { replica_->InboundDown(link); }
-  absl::Status Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries, bool is_last);
+  // As Replica::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the commands.
+  absl::StatusOr<bool> Rescue(RescuePart part);
   void Prefetch(absl::Span<const absl::string_view> keys) { replica_->Prefetch(keys); }
   void ReserveClock(uint64_t counter) { replica_->ReserveClock(counter); }
   void EndReplicaWaits() { replica_->EndReplicaWaits(); }

@@ -47,6 +47,11 @@ class DataSet {
   void NoteRepaired(const Timestamp& write);
   // Follows NoteWritten for an undoable write. is_logged: the undo log has it.
   void NoteRedisWrite(const Timestamp& write, bool is_logged);
+  // Both raise DataState::client_writes.
+  void NoteClientWrite(const Timestamp& write);
+  void RaiseClientWrites(const VersionVector& writes);
+  // See Replica.
+  void DiscountUnconfirmed();
   void CountPartiallySynced() { ++partially_synced_count_; }
   // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
   void NoteCollected(absl::string_view key, const Timestamp& tombstone);

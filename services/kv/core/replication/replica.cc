@@ -538,13 +538,13 @@ void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
   if (message.requests) absl::c_for_each(*message.requests, adopt);
 }
 
-absl::Status Replica::Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries,
-                             bool is_last) {
+absl::StatusOr<bool> Replica::Rescue(RescuePart part) {
+  const bool is_last = part.is_last;
   SyncMessage message;
-  message.clock = {to.Max(), store};
+  message.clock = {part.version_vector.Max(), part.store};
   message.progress = message.clock.counter;
-  message.to = std::move(to);
-  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(entries));
+  message.to = std::move(part.version_vector);
+  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(part.writes.versions));
   message.last = is_last;
   if (absl::Status status = CheckRescue(message); !status.ok()) return status;
   writer_.EndEvent();
@@ -558,7 +558,7 @@ absl::Status Replica::Rescue(const Origin& store, VersionVector to, std::vector<
       message, [] { return false; }, std::bind_front(&Replica::OnLoss, this));
   if (refusal == Refusal::kNone && is_last) data_.RaiseVersionVector(message.to);
   MergeSiblings(first_key_change);
-  if (refusal == Refusal::kNone) return absl::OkStatus();
+  if (refusal == Refusal::kNone) return true;
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    "cannot rescue: the store of this node is damaged, too; see its log");
 }

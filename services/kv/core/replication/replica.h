@@ -46,6 +46,7 @@
 #include "services/kv/core/replication/peer.h"
 #include "services/kv/core/replication/receiver.h"
 #include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/rescue.h"
 #include "services/kv/core/replication/sender.h"
 #include "services/kv/core/replication/writer.h"
 #include "services/kv/core/store/proposal.h"
@@ -115,12 +116,14 @@ class Replica {
   void NoteFrame(uint64_t frame) { furthest_frame_ = std::max(furthest_frame_, frame); }
   void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
 
-  // Merges versions from the store of a member that cannot send them, as a catch-up does. `to` covers all
-  // writes of that store. With `is_last`, the node adopts it, so the writes that were left out count as never
-  // made. That is safe only if no member has them. FAILED_PRECONDITION: MEMBER_NOT_IN_SYNC if one may,
-  // MEMBER_UNKNOWN. INVALID_ARGUMENT (MESSAGE_INVALID), DATA_LOSS, and the errors of a write. REQUIRES: the
-  // clock has observed the counters of `to`.
-  absl::Status Rescue(const Origin& store, VersionVector to, std::vector<KeyedVersion> entries, bool is_last);
+  // Merges versions from the store of a member that cannot send them, as a catch-up does. Returns false if it
+  // only holds them until the last part, or until they fill the memory of a command. With the last part, the
+  // node adopts the store's version vector, so the writes that were left out count as never made. That is
+  // safe only if no member has them. FAILED_PRECONDITION: MEMBER_NOT_IN_SYNC if one may, MEMBER_UNKNOWN,
+  // RESCUE_TOO_LATE (see DataState::client_writes). ABORTED (RESCUE_INTERRUPTED), INVALID_ARGUMENT
+  // (MESSAGE_INVALID), DATA_LOSS, and the errors of a write. REQUIRES: the clock has observed the counters of
+  // the version vector.
+  absl::StatusOr<bool> Rescue(RescuePart part);
 
   // Makes counters well beyond `counter` available with this group, which becomes urgent.
   void ReserveClock(uint64_t counter) { node_.Reserve(counter); }
@@ -201,6 +204,9 @@ class Replica {
   void HoldClusterId(bool is_on) { holds_cluster_id_ = is_on; }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.undo_log()->Confirm(counter); }
+  // Call it while no client can get a reply to a logged write. These writes then no longer count for
+  // DataState::client_writes, even if they become final later.
+  void DiscountUnconfirmed() { data_.DiscountUnconfirmed(); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that
   // another write of this node has changed since. The ledger keeps their first values (LedgerLimits). Forgets
   // their request ids. Confirms all other writes, and returns the number of keys. No effect after DATA_LOSS,
@@ -310,6 +316,7 @@ class Replica {
   absl::StatusOr<WriteResult> WriteNow(Proposal&& proposal);
   std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag, const Proposal& proposal);
   absl::StatusOr<WriteResult> Execute(Proposal&& proposal, RequestTag tag);
+  absl::Status Transact(Proposal* proposal);
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
   absl::StatusOr<WriteResult> WriteUnchecked(Proposal&& proposal, RequestTag tag);
@@ -329,6 +336,8 @@ class Replica {
   Refusal Merge(LinkId link, const SyncMessage& message);
   void AdoptRequests(LinkId link, const SyncMessage& message);
   absl::Status CheckRescue(const SyncMessage& message) const;
+  absl::Status MergeRescued(SyncMessage message, RescuedWrites writes);
+  absl::Status Rewrite(Proposal proposal);
   bool MustSendFullSyncFirst(const SyncMessage& message) const;
   bool MayPrune(const SyncMessage& message) const;
   Refusal FinishPruning(LinkId link, const SyncMessage& message);
@@ -364,6 +373,7 @@ class Replica {
   HeldReplies held_replies_;
   HorizonTracker horizon_;
   SessionFloors floors_;
+  RescueBuffer rescue_;
 
   UndoObserver undo_observer_;
   bool is_first_group_ = true;

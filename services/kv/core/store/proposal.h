@@ -56,6 +56,7 @@ struct Proposal {
   // The client has marked it as a retry, so an earlier attempt may have run, or may still arrive.
   bool is_retry = false;
   std::shared_ptr<Pipeline> pipeline = nullptr;  // Null: its client waits for the answer.
+  bool is_rescued = false;                       // A rescue makes it, and no client.
 
   // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the replica
   // knows the id, it then runs the write only if MayRunTwice.

@@ -134,6 +134,9 @@ struct DataState {
   // they are not in the undo log, so their clients may have a reply.
   VersionVector redis_writes;
   uint64_t final_redis_counter = 0;
+  // The latest write of a client at each origin, even if nothing is left of it. Evictions and rescues count,
+  // too, but not the clean-up of the nodes. A rescue merges only if its store covers these writes.
+  VersionVector client_writes;
   Dictionary dictionary;
   bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
 

@@ -100,9 +100,12 @@ void MergeRescued(Driver* driver, std::unique_ptr<RescueCall> call) {
   };
   PostCall(driver, pending, [driver, pending, entries, end](RawNode* node) {
     const v1::RescueRequest& request = pending->call->request();
-    const absl::Status result =
-        node->Rescue(lamppost::FromProto(request.store()), FromProto(request.version_vector()),
-                     std::move(*entries), request.last());
+    RescuePart part;
+    part.is_last = request.last();
+    part.store = lamppost::FromProto(request.store());
+    part.version_vector = FromProto(request.version_vector());
+    part.writes.versions = std::move(*entries);
+    const absl::Status result = node->Rescue(std::move(part)).status();
     result.ok() ? driver->FlushThen(end) : end(result);
   });
 }
