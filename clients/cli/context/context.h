@@ -60,6 +60,8 @@ class Context {
   // Merges the session into the file of --session, if given. Reports errors on stderr.
   void SaveSession();
 
+  // Replaces --node for the clients that are created afterwards.
+  void Redirect(const Address& node) { arguments_.nodes = {node}; }
   // Creates a client that uses all nodes.
   std::unique_ptr<client::Client> MakeClient();
   // Creates a client that uses a single node and makes at most `attempts_max` attempts.
@@ -103,7 +105,7 @@ class Context {
   client::ClientOptions MakeOptions();
   void PrintAttempt(const client::AttemptReport& report);
 
-  const Arguments arguments_;
+  Arguments arguments_;
   const Io io_;
   const client::ClientEnvironment environment_;
   std::optional<int64_t> deadline_ms_;

@@ -98,7 +98,7 @@ struct SyncMessage {
   // Of a message with only requests, and of the last one of a catch-up or full Sync: the sequence of the
   // previous message with only requests; 0: there is none.
   uint64_t requests_after = 0;
-  VersionVector client_writes;  // The sender's DataState::client_writes, for the origins of `to`.
+  VersionVector client_writes;  // With `last`: as in the sender's DataState. A push has only one entry.
 
   bool HasOnlyRequests() const { return requests != nullptr && !last; }
   // Whether it only asks for an answer. It has no data, so any incarnation of the receiver accepts it.
