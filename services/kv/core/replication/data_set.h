@@ -68,6 +68,8 @@ class DataSet {
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
   void SetFilling(bool filling);
+  // Ends the filling, and treats the present data as complete.
+  void AbandonCopy();
 
   // may_delay_clean_up: confirmed writes may stay in the stored undo log for a moment, to join the next
   // batch.
