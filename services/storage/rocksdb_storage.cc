@@ -424,6 +424,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
 
 RocksDbStorage::RocksDbStorage(std::string directory, const RocksDbOptions& options)
     : directory_(std::move(directory)),
+      memtable_bytes_(options.memtable_bytes),
       on_damage_(options.on_damage),
       record_cache_(options.record_cache_bytes) {}
 

@@ -164,8 +164,8 @@ class RocksDbStorage : public Storage {
   void MarkLatest() override;
   void UnmarkLatest() override;
 
-  // Verifies all tables of the store (CheckTableFile) while reads and writes continue. Errors as there, but a
-  // missing table is DATA_LOSS, and DATA_LOSS takes precedence. Thread-safe.
+  // Verifies all tables of the store (CheckTableFile) while reads and writes continue. Errors as there, and
+  // DATA_LOSS takes precedence. FAILED_PRECONDITION (FILES_DELETED): see CheckFiles. Thread-safe.
   absl::Status CheckTables(Pace* pace) const;
 
   // Keeps a damaged store usable. Otherwise, compactions would fail again and again, and writes would wait
@@ -178,16 +178,14 @@ class RocksDbStorage : public Storage {
   // Whether CheckFiles or an access has found such a file. Never becomes false again. Does not block.
   bool AreFilesDeleted() const;
 
-  // As Compactor::CheckSpace, but 0 once a store without a directory has used up its memory. Committing
-  // thread only.
+  // As Compactor::CheckSpace. Once files are deleted, the store has room for only two further memtables.
+  // Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
 
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;
   // Estimates the size of keys and values on disk. Cheap. Thread-safe.
   uint64_t EstimatedDataBytes() const;
-  // The same without compression. May read the disk. Thread-safe.
-  uint64_t EstimatedRawBytes() const;
 
  private:
   class Reader;
@@ -209,6 +207,7 @@ class RocksDbStorage : public Storage {
   absl::Status FinishWrite(const rocksdb::Status& status);
 
   const std::string directory_;  // Canonical.
+  const uint64_t memtable_bytes_;
   const std::function<void(const absl::Status&)> on_damage_;
   RecordCache record_cache_;
   std::shared_ptr<rocksdb::Cache> block_cache_;
