@@ -206,6 +206,14 @@ class FreshHostsTest(SetupTestCase):
         self.pair.await_safety()
         self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
 
+    def test_secret_with_a_thousand_users_can_be_pasted(self):
+        self.at("A", SETUP)
+        self.at("A", "for i in $(seq 999); do printf 'user%d read sha256:%064x\\n' $i $i; done >>/etc/lamppost/access")
+        command, secret = invitations_in(self.at("A", SETUP))["B"]
+        self.assertGreater(len(secret), 100_000)
+        self.assertIn("Node B is set up", self.pair.host("B").converse(command, "(it stays hidden): ", secret))
+        self.assertEqual(self.at("B", "cat /etc/lamppost/access"), self.at("A", "cat /etc/lamppost/access"))
+
     def test_hosts_have_names_other_ports_or_nat(self):
         # Debian gives a host's own name a loopback address. W does not know its name, like a host behind NAT.
         self.at("A", "printf '%s\\n' '127.0.1.1 a.test' '10.0.0.2 b.test' '10.0.0.3 w.test' >>/etc/hosts")

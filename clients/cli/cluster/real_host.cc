@@ -6,7 +6,6 @@
 #include <pwd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <termios.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -181,7 +180,8 @@ class RealSetupHost : public SetupHost {
 
   absl::StatusOr<std::string> AskUserForSecret() override {
     const std::string& path = context_->arguments().setup.secret_file;
-    return path.empty() ? AskUser("secret") : ReadInput(path, context_->io().in);
+    const bool is_typed = path == "-" && context_->io().in_kind == InputKind::kTerminal;
+    return path.empty() || is_typed ? AskUser("secret") : ReadInput(path, context_->io().in);
   }
 
   absl::StatusOr<std::string> AskUserForPassword() override {
@@ -206,19 +206,14 @@ class RealSetupHost : public SetupHost {
   // Reads a line from stdin. A terminal does not show it.
   absl::StatusOr<std::string> AskUser(absl::string_view what) {
     const Io& io = context_->io();
-    termios before = {};
-    const bool is_terminal = tcgetattr(io.in_fd, &before) == 0;
-    if (is_terminal) {
-      termios hidden = before;
-      hidden.c_lflag = (hidden.c_lflag & ~tcflag_t{ECHO}) | ECHONL;
-      tcsetattr(io.in_fd, TCSANOW, &hidden);
-      *io.err << "Paste the " << what << " (it stays hidden): " << std::flush;
+    std::optional<std::string> line;
+    if (io.in_kind == InputKind::kTerminal) {
+      line = ReadHiddenLine(io.in_fd, absl::StrCat("Paste the ", what, " (it stays hidden): "), io.err);
+    } else if (!std::getline(*io.in, line.emplace())) {
+      line.reset();
     }
-    std::string line;
-    const bool has_line = static_cast<bool>(std::getline(*io.in, line));
-    if (is_terminal) tcsetattr(io.in_fd, TCSANOW, &before);
-    if (!has_line) return absl::InvalidArgumentError(absl::StrCat("expected the ", what, " on stdin"));
-    return std::string(absl::StripSuffix(line, "\r"));
+    if (!line) return absl::InvalidArgumentError(absl::StrCat("expected the ", what, " on stdin"));
+    return std::string(absl::StripSuffix(*line, "\r"));
   }
 
   Context* const context_;

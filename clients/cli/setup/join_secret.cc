@@ -25,7 +25,7 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
   }
   return absl::InvalidArgumentError(
       "the secret is incomplete or has a typing error; copy the whole line that 'lamppost setup' prints at a "
-      "node of the cluster");
+      "node of the cluster. If a terminal on the way cuts long lines, use --secret-file");
 }
 
 std::string JoinSecret::Text() const {
