@@ -1,6 +1,7 @@
 """Moves from a Redis to two hosts with the commands of docs/pair/set-up.md, and uses them like an application."""
 
 import os
+import re
 import shlex
 import unittest
 
@@ -79,6 +80,11 @@ class TwoHosts:
     def await_everywhere(self, command, reply):
         for node in NODES:
             self.await_reply(node, command, reply)
+
+    def await_health(self, node, pattern):
+        """Returns the match in the verdict and the advice."""
+        return hosts.wait_for(f"{pattern!r} at {node}",
+                              lambda: re.search(pattern, self.host(node).ask("lamppost health 2>&1")), LIMIT_S)
 
     def await_safety(self):
         for node in NODES:

@@ -279,6 +279,46 @@ class ReplacementTest(SecretPairTest):
         self.replace(self.witness, new)
         wait_for_health("Served and safe")
 
+    def test_health_names_each_host_that_still_trusts_the_old_secret(self):
+        def wait_for_health(pattern):
+            """Returns the match in the output of the last node."""
+            with logs_after_failure(*self.servers):
+                return [wait_for(pattern, lambda: re.search(pattern, attempt(node, *local_files(node), "health"), re.S))
+                        for node in self.nodes][-1]
+
+        def follow_advice(server, name):
+            advice = wait_for_health(f"needs attention: {name} still trusts an old secret.*run '(.*?)' at {name}")[1]
+            subprocess.run(advice.replace("/etc/lamppost/", ""), shell=True, cwd=server.folder, check=True)
+
+        self.start_servers()
+        (a, b), old, new = self.nodes, self.secret, new_secret()
+        install(a, new + old)
+        wait_for_health("needs attention: A .*still trust.*First give every host the new secret")
+        for server in b, self.witness:
+            install(server, new + old)
+        wait_for_health("needs attention: A, B and the witness still trust an old secret.*run 'sed")
+        for server in a, self.witness:
+            install(server, new)
+        follow_advice(b, "B")
+        wait_for_health("^Served and safe")
+        self.assertEqual((b.folder / "secret").read_text(), new)
+
+        def add_record(cluster_id, record):
+            self.assertIn("OK", attempt(self.witness, *local_files(self.witness), "put", "--if-absent",
+                                        f"lamppost/witness/{cluster_id:016x}", record))
+
+        # A further secret needs another pair that is still in use.
+        add_record(1, "a-restored-pair/0")
+        foreign = new_secret()
+        install(self.witness, foreign + new)
+        wait_for_health("the witness still trusts")
+        add_record(2, "A/0000000000000001")
+        wait_for_health("^Served and safe")
+        install(self.witness, foreign + old + new)
+        follow_advice(self.witness, "the witness")
+        wait_for_health("^Served and safe")
+        self.assertEqual((self.witness.folder / "secret").read_text(), derive("witness", foreign + new))
+
     def test_a_shared_witness_serves_each_cluster_that_it_has_a_line_for(self):
         self.start_servers()
         self.replace(self.witness, self.secret + "".join(new_secret() for _ in range(31)))

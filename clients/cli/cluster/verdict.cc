@@ -7,10 +7,12 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
+#include "clients/cli/setup/settings.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
 #include "services/kv/core/store/record.h"
@@ -139,6 +141,63 @@ bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
          primary->damage().empty() && primary->set_aside().empty();
 }
 
+// The secrets that the hosts trust, as far as the answers show them.
+class SecretPicture {
+ public:
+  explicit SecretPicture(const ClusterPicture& cluster) {
+    std::map<std::string, const Tags*> of_members;
+    for (const auto& [from, to, peer] : cluster.reports()) {
+      if (!peer->secret_tags().empty()) of_members[to] = &peer->secret_tags();
+    }
+    for (const kv::v1::StatusResponse* status : cluster.answers()) {
+      if (!status->secret_tags().empty()) of_members[status->node_id()] = &status->secret_tags();
+      const kv::v1::WitnessStatus& witness = status->pair().witness();
+      for (const std::string& tag : witness.old_secret_tags()) AddOld("the witness", tag);
+      is_new_one_everywhere_ &= witness.url().empty() || (witness.answers() && !witness.lacks_new_secret());
+    }
+    is_new_one_everywhere_ &= of_members.size() == cluster.members().size();
+    for (const auto& [name, tags] : of_members) {
+      for (int i = 1; i < tags->size(); ++i) AddOld(name, tags->Get(i));
+      is_new_one_everywhere_ &= tags->Get(0) == of_members.begin()->second->Get(0);
+    }
+  }
+
+  // Returns the hosts that trust more than the first line of a node's secret file.
+  NodeNames HostsWithOldSecret() const {
+    NodeNames hosts;
+    for (const auto& [host, tags] : old_tags_) hosts.insert(host);
+    return hosts;
+  }
+
+  // Suppose that B has only the old secret. If A removed it, the nodes would reject each other.
+  std::string Advice() const {
+    if (!is_new_one_everywhere_)
+      return "First give every host the new secret, as the first line of its file.";
+    std::map<std::string, NodeNames> hosts;  // By command.
+    for (const auto& [host, tags] : old_tags_) {
+      hosts[absl::StrCat("'sed -i -e /", absl::StrJoin(tags, "/d -e /"), "/d ", kSecretPath, "'")].insert(
+          host);
+    }
+    std::vector<std::string> steps;
+    for (const auto& [command, names] : hosts)
+      steps.push_back(absl::StrCat(command, " at ", Enumerate(names)));
+    return absl::StrCat("Once the clients with TLS trust the new secret, run ",
+                        absl::StrJoin(steps, ", and "), ".");
+  }
+
+ private:
+  using Tags = google::protobuf::RepeatedPtrField<std::string>;
+
+  // The operator pastes the tag into a shell, so a hostile server must not choose its characters.
+  void AddOld(const std::string& host, const std::string& tag) {
+    const auto is_plain = [](char each) { return absl::ascii_isalnum(each) || each == '-' || each == '_'; };
+    if (!tag.empty() && absl::c_all_of(tag, is_plain)) old_tags_[host].insert(tag);
+  }
+
+  std::map<std::string, std::set<std::string>> old_tags_;  // By host.
+  bool is_new_one_everywhere_ = true;
+};
+
 // The findings.
 
 // Where an operator reads on.
@@ -155,6 +214,7 @@ constexpr char kFullDisk[] = "docs/pair/troubleshooting.md#a-disk-is-full";
 constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-damaged";
 constexpr char kRejection[] = "docs/pair/troubleshooting.md#the-nodes-reject-each-other";
 constexpr char kOptions[] = "docs/pair/troubleshooting.md#the-options-differ";
+constexpr char kSecret[] = "docs/pair/troubleshooting.md#a-host-trusts-an-old-secret";
 constexpr char kBackup[] = "docs/pair/troubleshooting.md#a-backup-is-late";
 constexpr char kRestore[] = "docs/pair/troubleshooting.md#restore-a-backup";
 constexpr char kClocks[] = "docs/pair/troubleshooting.md#the-clocks-differ";
@@ -189,6 +249,7 @@ class FindingSearch {
     if (findings_.empty()) FindImpairedPeers();
     FindWrongClocks();
     FindDifferingSettings();
+    FindOldSecrets();
     ForEachAnswer(&FindingSearch::FindLateBackup);
     ForEachAnswer(&FindingSearch::FindWarnings);
     return std::move(findings_);
@@ -442,6 +503,14 @@ class FindingSearch {
     Add(section::kOptions,
         {absl::StrCat("clients would notice a fail-over, because ", absl::StrJoin(differences, ", and ")),
          "Give all nodes the same options and users before you stop one.", Verdict::Level::kNeedsAttention});
+  }
+
+  void FindOldSecrets() {
+    const SecretPicture secrets(cluster_);
+    const NodeNames hosts = secrets.HostsWithOldSecret();
+    if (hosts.empty()) return;
+    Add(section::kSecret, {WithVerb(hosts, "still trusts", "still trust") + " an old secret",
+                           secrets.Advice(), Verdict::Level::kNeedsAttention});
   }
 
   void FindLateBackup(const kv::v1::StatusResponse& status) {

@@ -23,8 +23,8 @@ struct NodeStatus {
 };
 
 struct Verdict {
-  // From best to worst. kNeedsAttention: the nodes are in sync, but their settings differ, or a backup is
-  // late. kUnknown: the caller has asked only a witness.
+  // From best to worst. kNeedsAttention: the nodes are in sync, but their settings differ, a host trusts
+  // an old secret, or a backup is late. kUnknown: the caller has asked only a witness.
   enum class Level { kSafe, kNeedsAttention, kUnsafe, kNotServed, kUnknown };
 
   struct Finding {

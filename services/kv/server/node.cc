@@ -479,8 +479,8 @@ absl::Status Node::Serve() {
   driver_->SetVersionVectorListener([this] { kv_service_->WakeWatches(); });
   heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), faults_.get());
   shared_settings_ =
-      std::make_unique<SharedSettings>(SettingsToShare(settings_), UsersGate(), node_context_.get(),
-                                       std::bind_front(&Node::LearnAddresses, this));
+      std::make_unique<SharedSettings>(SettingsToShare(settings_), UsersGate(), tls_.get(),
+                                       node_context_.get(), std::bind_front(&Node::LearnAddresses, this));
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
       node_context_.get(), heartbeats_.get(), shared_settings_.get(),
       [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); },
@@ -574,6 +574,9 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   };
   predecessors_ = std::make_unique<Predecessors>(settings_.data_directory, options,
                                                  WitnessCaller{settings_.cluster, settings_.node_id, {}});
+  options.on_status = [this](const v1::StatusResponse& status) {
+    if (tls_ != nullptr) witness_secrets_.Observe(tls_->secrets(), status);
+  };
   witness_link_ = std::make_unique<WitnessLink>(std::move(options));
 }
 
@@ -876,8 +879,11 @@ bool Node::IsQuiet(uint64_t ms) const {
 
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
-  return [this, lags = lag_watch_.PeerLags(*storage_), store_bytes = StoreBytes(*storage_),
-          set_aside = SetAsideStores(storage_->directory()),
+  const security::Secrets secrets = tls_ == nullptr ? security::Secrets() : tls_->secrets();
+  std::vector<std::string> witnessed;
+  if (settings_.is_witness && secrets.size() > 1) witnessed = WitnessedClusterIds(*storage_);
+  return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
+          store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()),
           backup = ReadBackupState(settings_.backup_directory, absl::Now()),
           with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
@@ -886,10 +892,12 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     for (const std::string& path : set_aside) response->add_set_aside(path);
     if (backup) FillBackup(*backup, response->mutable_backup());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
-      if (peer.health() == v1::HEALTH_UNREACHABLE) continue;
-      for (const std::string& text : shared_settings_->DifferencesTo(peer.node_id()))
-        peer.add_differences(text);
+      if (peer.health() != v1::HEALTH_UNREACHABLE) shared_settings_->FillPeer(&peer);
     }
+    for (const security::Secret& secret : secrets) response->add_secret_tags(secret.Tag());
+    for (const std::string& id : witnessed) response->add_witnessed_cluster_ids(id);
+    if (response->pair().has_witness())
+      witness_secrets_.Fill(secrets, response->cluster_id(), response->mutable_pair()->mutable_witness());
     if (with_activity) activity_->Fill(response->mutable_activity());
   };
 }

@@ -33,6 +33,7 @@
 #include "services/kv/server/links/predecessors.h"
 #include "services/kv/server/links/replication_service.h"
 #include "services/kv/server/links/witness_link.h"
+#include "services/kv/server/links/witness_secrets.h"
 #include "services/kv/server/monitoring/activity.h"
 #include "services/kv/server/monitoring/lag_watch.h"
 #include "services/kv/server/monitoring/node_metrics.h"
@@ -178,6 +179,7 @@ class Node : private Outbox {
   std::unique_ptr<TraceCalls> traces_;
   std::unique_ptr<AdminServiceImpl> admin_service_;
   std::unique_ptr<PeerLinks> links_;
+  WitnessSecrets witness_secrets_;
   std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness, like the next member.
   std::unique_ptr<Predecessors> predecessors_;
   // Null unless metrics are served.

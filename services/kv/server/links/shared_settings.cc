@@ -57,8 +57,9 @@ std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one
 }
 
 SharedSettings::SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users,
-                               NodeContext* node_context, OnReceive on_receive)
-    : users_(users), node_context_(node_context), on_receive_(std::move(on_receive)) {
+                               const security::ServerTls* tls, NodeContext* node_context,
+                               OnReceive on_receive)
+    : users_(users), tls_(tls), node_context_(node_context), on_receive_(std::move(on_receive)) {
   node_context->ShowClock(own.mutable_clock());
   own_ = std::make_shared<v1::ShareSettingsRequest>(std::move(own));
 }
@@ -72,12 +73,18 @@ const std::shared_ptr<const v1::ShareSettingsRequest>& SharedSettings::Own() {
     for (const auto& [name, user] : policy->access()->users())
       (*own->mutable_users())[name] = security::TokenHash::Of(user.Text()).Text();
   }
+  own->clear_secret_tags();
+  if (tls_ != nullptr) {
+    for (const security::Secret& secret : tls_->secrets()) own->add_secret_tags(secret.Tag());
+  }
   return own_ = std::move(own);
 }
 
-std::vector<std::string> SharedSettings::DifferencesTo(const std::string& node_id) {
-  const auto found = of_peers_.find(node_id);
-  return found == of_peers_.end() ? std::vector<std::string>() : DescribeDifferences(*Own(), found->second);
+void SharedSettings::FillPeer(v1::PeerStatus* peer) {
+  const auto found = of_peers_.find(peer->node_id());
+  if (found == of_peers_.end()) return;
+  for (const std::string& text : DescribeDifferences(*Own(), found->second)) peer->add_differences(text);
+  *peer->mutable_secret_tags() = found->second.secret_tags();
 }
 
 absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context, const grpc::ByteBuffer& in,

@@ -15,8 +15,10 @@
 
 #include "absl/status/status.h"
 #include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/v1/status.pb.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/security/gate.h"
+#include "services/security/tls.h"
 
 namespace lamppost::kv {
 
@@ -32,15 +34,16 @@ class SharedSettings {
  public:
   using OnReceive = std::function<void(const v1::ShareSettingsRequest&)>;
 
-  // own: without a clock and users. users: the gate that has them; null if there are none. Both pointers must
-  // outlive this object. on_receive gets the settings of members, on the driver's thread.
-  SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users, NodeContext* node_context,
-                 OnReceive on_receive);
+  // own: without a clock, users and secrets. users: the gate that has the users; null if there are none.
+  // tls: null for plain text; otherwise `users` is its gate. All pointers must outlive this object.
+  // on_receive gets the settings of members, on the driver's thread.
+  SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users, const security::ServerTls* tls,
+                 NodeContext* node_context, OnReceive on_receive);
 
   // Returns the same object for as long as the settings stay the same.
   const std::shared_ptr<const v1::ShareSettingsRequest>& Own();
-  // Empty until that peer has sent its settings.
-  std::vector<std::string> DifferencesTo(const std::string& node_id);
+  // Adds the differences and the secrets of the peer, once it has sent its settings.
+  void FillPeer(v1::PeerStatus* peer);
 
   // Serves ReplicationService.ShareSettings. Ignores a sender that is no member.
   absl::Status Receive(const grpc::CallbackServerContext& context, const grpc::ByteBuffer& in,
@@ -48,10 +51,11 @@ class SharedSettings {
 
  private:
   const security::Gate* const users_;
+  const security::ServerTls* const tls_;
   NodeContext* const node_context_;
   const OnReceive on_receive_;
   std::shared_ptr<const v1::ShareSettingsRequest> own_;
-  uint64_t policy_number_ = 0;                                // Of the users in own_.
+  uint64_t policy_number_ = 0;                                // Of the users and secrets in own_.
   std::map<std::string, v1::ShareSettingsRequest> of_peers_;  // By node id.
 };
 

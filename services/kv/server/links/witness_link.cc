@@ -183,6 +183,7 @@ class WitnessLink::Call {
   absl::Status TakeRead(WitnessAnswer* answer) const {
     if (!status_.result.ok()) return status_.result;
     if (absl::Status fit = CheckFitAsWitness(status_.response, caller_); !fit.ok()) return fit;
+    if (link_->options_.on_status) link_->options_.on_status(status_.response);
     if (!get_.result.ok()) return get_.result;
     answer->incarnation = status_.response.incarnation();
     if (!get_.response.found()) return absl::OkStatus();

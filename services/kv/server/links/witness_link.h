@@ -58,6 +58,8 @@ struct WitnessLinkOptions {
   std::string authorities_file;  // The node's own. The link reads it when the gate's policy has changed.
   // Called once for each call, on any thread. Must not block.
   std::function<void(WitnessAnswer)> on_answer;
+  // Gets the status of a fit witness before the on_answer of a read, likewise. May be null.
+  std::function<void(const v1::StatusResponse&)> on_status;
 };
 
 class WitnessLink {

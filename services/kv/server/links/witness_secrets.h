@@ -1,0 +1,41 @@
+// Finds the secrets that a witness still trusts, although its pair has replaced them.
+//
+// The witness lists the tags of its secrets and the ids of its pairs in its status. If it has the record of
+// another pair, an unknown secret may be that pair's. Then only a secret that this process has had counts.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_SECRETS_H_
+#define LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_SECRETS_H_
+
+#include <string>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "lamppost/kv/v1/status.pb.h"
+#include "services/security/secret.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// Returns StatusResponse.witnessed_cluster_ids for the store of a witness. Skips unreadable records.
+std::vector<std::string> WitnessedClusterIds(const StoreReader& store);
+
+// A node's knowledge of the secrets at its witness. Thread-safe.
+class WitnessSecrets {
+ public:
+  // Takes the latest status of the witness. own: the present secrets of the node, which may have none.
+  void Observe(const security::Secrets& own, const v1::StatusResponse& of_witness);
+
+  // Sets the fields about secrets, if the witness answers.
+  void Fill(const security::Secrets& own, const std::string& cluster_id, v1::WitnessStatus* status) const;
+
+ private:
+  mutable absl::Mutex mutex_;
+  security::Secrets ever_own_ ABSL_GUARDED_BY(mutex_);
+  // These two are from the witness.
+  std::vector<std::string> tags_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::string> cluster_ids_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_SECRETS_H_
