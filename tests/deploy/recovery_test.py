@@ -1,5 +1,6 @@
 """Loses hosts under an application on a fourth host, which knows only the settings that `lamppost setup` prints."""
 
+import concurrent.futures
 import contextlib
 import re
 import shlex
@@ -8,7 +9,7 @@ import threading
 import unittest
 
 import hosts
-from procedures import blocks_of, with_addresses
+from procedures import blocks_of, invitations_in, with_addresses
 from two_hosts_test import LIMIT_S, TwoHosts
 
 SENTINEL = " --redis-sentinel-port 26379"
@@ -157,6 +158,43 @@ class RecoveryTest(unittest.TestCase):
         self.assertEqual(application.count_orders(application.acknowledged), str(application.acknowledged))
         self.at("B", "systemctl start lamppost-kv@B && lamppost health --wait 1m")
 
+    def test_new_witness_restarts_no_node_that_serves_alone(self):
+        site, application = self.site, self.application
+        self.at("A", "lamppost hand-over A && lamppost health --wait 1m")
+        state = "systemctl show -P MainPID lamppost-kv@A; cat /etc/lamppost/kv-A.env"
+        before = self.at("A", state)
+        replace = with_addresses(site, "lamppost setup --replace W=10.0.0.4", ["the new A"])
+
+        # B drops out between the plan and the restart, while setup reads a pipe. It still answers root.
+        self.at("A", "mkfifo /etc/lamppost/backup.env")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            refusal = pool.submit(site.host("A").run, f"! {replace}", 3 * LIMIT_S)
+            with open(site.host("A").directory + "/etc/lamppost/backup.env", "wb"):
+                site.host("A").network(["nft", "add table inet cut; add chain inet cut out { type filter hook output "
+                                        f"priority 0; }}; add rule inet cut out ip daddr {site.host('B').address} "
+                                        "meta skuid != 0 drop"])
+                site.await_health("A", "A serves, .*nothing is lost")
+            self.assertRegex(refusal.result(), "cannot restart A.*A goes on with its former settings")
+        self.at("A", "rm /etc/lamppost/backup.env")
+
+        site.host("W").power_off()
+        self.assertRegex(self.at("A", f"! {replace}"), "(?s)the service stops.*wait until.*--yes. Nothing was changed")
+        self.assertIn("Nothing was changed", site.host("A").converse(f"! {replace}", "Type yes to go on: ", "no"))
+        self.assertEqual(self.at("A", state), before)
+        application.write()
+        self.assertEqual(application.acknowledged, 1)
+
+        site.hosts.heal()
+        hosts.wait_for("B to be in sync", lambda: "in sync A,B" in site.host("A").ask("lamppost status"), LIMIT_S)
+        self.interrupt("A", replace, "systemctl", "restart")
+        invitations = invitations_in(self.at("A", replace))
+        site.names["W"] = "lp-spare"
+        self.at("W", "dpkg -i lamppost_*.deb")
+        for node in "WB":
+            site.host(node).run("echo {1} | {0}".format(*invitations[node]))
+        self.assertIn("Served and safe", self.at("A", "lamppost health --wait 1m"))
+        self.assertEqual(application.count_orders(1), "1")
+
     def test_copy_elsewhere_restores_two_lost_nodes(self):
         site, application = self.site, self.application
         with self.assert_encrypted_traffic():
@@ -180,13 +218,15 @@ class RecoveryTest(unittest.TestCase):
             for program, word in ("chown", "restoring"), ("systemctl", "enable"):
                 self.interrupt("A", re.search(r"lamppost setup .*--restore.*", block)[0] + " --yes", program, word)
             output = site.follow_with_sentinel("Restore on new hosts")
-            self.assertRegex(output, f"(?s)is from .* UTC, and has {saved} keys.*give out an id again.*Served and safe")
+            self.assertRegex(output, f"(?s)is from .* UTC, and has {saved} keys.*give out an id again")
             application.configure(output, site.host("A"))
             self.assertEqual(application.count_orders(saved + 1), str(saved))
         # With the new secret, only the witness still talks to the old host.
         old.boot()
         old.run("systemctl start --no-block lamppost-kv@A")
         hosts.wait_for("the old A to know", lambda: "Not served: A has the data from" in old.ask("lamppost health"))
+        self.at("W", site.await_health("A", "'(sed .*?)' at the witness")[1])
+        site.await_health("A", "^Served and safe")
 
     def test_interrupted_restore_keeps_the_data_and_the_users(self):
         site, application = self.site, self.application

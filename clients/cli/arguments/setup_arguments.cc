@@ -52,7 +52,8 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
       ->add_option("--secret-file", request->secret_file,
                    "Read the secret for --join from FILE; with --restore, keep the old secret in FILE")
       ->type_name("FILE");
-  setup->add_flag("--yes", request->is_confirmed, "Replace or restore without asking");
+  setup->add_flag("--yes", request->is_confirmed,
+                  "Replace, restore, or restart a node that serves alone without asking");
   setup
       ->add_flag("--keep-password", request->keeps_password,
                  "Take the application's password from REDISCLI_AUTH, or else ask for it [generate one]")

@@ -22,8 +22,10 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "clients/cli/cluster/verdict.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/program.h"
+#include "clients/cli/io/terminal.h"
 #include "clients/cli/setup/settings.h"
 #include "clients/cpp/admin_client.h"
 #include "clients/cpp/resolver.h"
@@ -73,11 +75,13 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
   ServerFacts facts = {.id = status.node_id(),
                        .serves_redis = status.has_redis(),
                        .has_witness = status.pair().has_witness(),
+                       .witness_url = status.pair().witness().url(),
                        .is_pair = status.has_pair(),
                        .cluster_id = status.cluster_id(),
-
                        .is_primary = status.pair().primary() == status.node_id(),
-                       .is_new = status.has_pair() && status.pair().epoch() == 0 && !status.filling()};
+                       .is_new = status.has_pair() && status.pair().epoch() == 0 && !status.filling(),
+                       .serves_alone = ServesAlone(status),
+                       .has_deleted_files = status.files_deleted()};
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     if (peer.health() != kv::v1::HEALTH_UNREACHABLE) facts.reached_peers.insert(peer.node_id());
     facts.peers.insert(peer.node_id());

@@ -192,6 +192,17 @@ int ReportRefusal(Context* context, const absl::Status& refusal) {
   return context->ReportUsage(absl::StrCat(refusal.message(), ". Nothing was changed."));
 }
 
+// The node must not find the new settings after a crash, and the next run has to notice the change again.
+int CancelRestart(Context* context, const SetupPlan& plan, const absl::Status& refusal) {
+  HostChanges undo = {plan.changes.self};
+  undo.files.push_back(
+      {SettingsPathOf(undo.self.id), plan.changes.restart->former_settings, SetupFile::Reader::kEveryone});
+  if (const absl::Status status = Install(undo, plan.secret).status(); !status.ok())
+    return context->Report(status);
+  return context->ReportUsage(
+      absl::StrCat(refusal.message(), ". ", undo.self.id, " goes on with its former settings."));
+}
+
 }  // namespace
 
 int RunSetup(Context* context) {
@@ -202,6 +213,8 @@ int RunSetup(Context* context) {
   if (!plan.ok()) return ReportRefusal(context, plan.status());
   const absl::StatusOr<std::string> former_data = Install(plan->changes, plan->secret);
   if (!former_data.ok()) return context->Report(former_data.status());
+  if (const absl::Status refusal = RecheckRestart(*plan, host->get()); !refusal.ok())
+    return CancelRestart(context, *plan, refusal);
   const absl::Status started = StartUnits(plan->changes);
   // Also after a failed start, because no later run knows the new password.
   const bool is_json = context->arguments().format == OutputFormat::kJson;

@@ -680,6 +680,21 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   return verdict;
 }
 
+bool ServesAlone(const kv::v1::StatusResponse& status) {
+  const kv::v1::PairStatus& pair = status.pair();
+  const auto has_every_write = [&](const std::string& id) {
+    return !status.has_pair() || absl::c_linear_search(pair.in_sync(), id);
+  };
+  const auto could_take_over = [&](const kv::v1::PeerStatus& peer) {
+    return peer.health() != kv::v1::HEALTH_UNREACHABLE && !peer.impaired() && !peer.files_deleted() &&
+           has_every_write(peer.node_id());
+  };
+  // A replica counts, too, because it is about to take over from a primary that has failed.
+  const bool serves = status.has_pair() ? !pair.primary().empty() && has_every_write(status.node_id())
+                                        : status.state() == kv::v1::NODE_STATE_SERVING;
+  return serves && !status.is_witness() && absl::c_none_of(status.peers(), could_take_over);
+}
+
 std::string BackupTime(const kv::v1::BackupStatus& backup) {
   return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(backup.saved().seconds()),
                           absl::UTCTimeZone());

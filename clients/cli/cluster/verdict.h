@@ -48,6 +48,9 @@ struct Verdict {
 // REQUIRES: `nodes` is not empty.
 Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
 
+// Whether clients would lose their service with this node, because no peer could take over from it.
+bool ServesAlone(const kv::v1::StatusResponse& status);
+
 // Returns when the newest backup was saved, such as "2027-01-31 23:59 UTC".
 std::string BackupTime(const kv::v1::BackupStatus& backup);
 

@@ -76,6 +76,47 @@ TEST_F(VerdictTest, NamesAllThatNeedsAttentionUnlessThereIsADanger) {
             "Served, but not safe: B is down or cut off; A serves.");
 }
 
+TEST_F(VerdictTest, NamesEachHostWithAnOldSecret) {
+  // Only A answers.
+  const auto judge = [&](const std::string& at_a, const std::string& at_b, const std::string& witness = "") {
+    return JudgeCluster({Answer(
+        'A', "B",
+        in_sync_ + Pair("witness { url: 'w' answers: true " + witness + " }") + " secret_tags: " + at_a,
+        "secret_tags: " + at_b)});
+  };
+  const std::string both = "['new', 'old']";
+  EXPECT_EQ(ExitCodeOf(judge("'new'", "'new'")), kExitDone);
+  EXPECT_EQ(judge("'new'", both).sentence,
+            "Served, but needs attention: B still trusts an old secret; A serves.");
+  const Verdict everywhere = judge(both, both, "old_secret_tags: ['w-1', 'w_2', '$(id)']");
+  EXPECT_THAT(everywhere.sentence, ::testing::HasSubstr("A, B and the witness still trust an old secret"));
+  EXPECT_THAT(NextStep(everywhere),
+              ::testing::HasSubstr("run 'sed -i -e /old/d /etc/lamppost/secret' at A and B, and "
+                                   "'sed -i -e /w-1/d -e /w_2/d /etc/lamppost/secret' at the witness."));
+  // The removal would separate the hosts.
+  for (const Verdict& verdict : {judge(both, "'old'"), judge("'new'", "['old', 'new']"), judge(both, "[]"),
+                                 judge(both, both, "lacks_new_secret: true")})
+    EXPECT_THAT(NextStep(verdict), ::testing::StartsWith("First give every host the new secret"));
+  EXPECT_EQ(Sentence({Answer('A', "BC", "secret_tags: 'new'"), Answer('B', "AC", "secret_tags: 'new'"),
+                      Answer('C', "AB", "secret_tags: " + both)}),
+            "Served, but needs attention: C still trusts an old secret; A, B and C serve.");
+}
+
+TEST_F(VerdictTest, NodeServesAloneUnlessAPeerCouldTakeOver) {
+  const auto is_alone = [](const NodeStatus& node) { return ServesAlone(node.result.response); };
+  for (const std::string& of_node : {in_sync_, std::string()}) {
+    EXPECT_FALSE(is_alone(Answer('A', "B", of_node)));
+    EXPECT_TRUE(is_alone(Answer('A', "B", of_node, kLost)));
+    EXPECT_TRUE(is_alone(Answer('A', "B", of_node, "impaired: true")));
+    EXPECT_TRUE(is_alone(Answer('B', "A", of_node, kLost)));
+  }
+  const std::string copying = Pair("primary: 'A' in_sync: 'A'");
+  EXPECT_TRUE(is_alone(Answer('A', "B", copying)));
+  EXPECT_FALSE(is_alone(Answer('B', "A", copying)));
+  EXPECT_FALSE(is_alone(Answer('A', "B", Pair("in_sync: ['A', 'B']"), kLost))) << "it waits";
+  EXPECT_TRUE(is_alone(Answer('A', "")));
+}
+
 TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {
   const auto sentence_with = [&](uint64_t limit_mib, uint64_t free_mib_at_b) {
     const auto status = [&](uint64_t free_mib) {

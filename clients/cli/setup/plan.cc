@@ -26,6 +26,30 @@ absl::Status RefuseLoss(const std::string& survivor, const std::string& lost) {
                  "' at ", survivor, ". Then run this command again");
 }
 
+// `health --wait` would not return while the witness is lost.
+constexpr char kAwaitPeer[] =
+    "wait until 'lamppost status' shows another node in sync, and run this command again";
+
+// Returns whether a restart of this host's server would leave the clients without a node, or a Refusal if
+// it would lose data.
+absl::StatusOr<bool> WouldRestartStopService(const Layout& layout, const Server& self,
+                                             const security::Secret& secret, SetupHost* host) {
+  if (self.is_witness()) return false;
+  // A node needs a few seconds to notice that a peer is gone.
+  const bool has_peer = std::ranges::any_of(layout.nodes, [&](const Server& node) {
+    return node.id != self.id && host->AskServer(node.address, secret).ok();
+  });
+  const absl::StatusOr<ServerFacts> own = host->AskServer(self.LocalAddress(), secret);
+  // A node that is too busy to answer may still serve.
+  if (!own.ok()) return !host->CheckPortIsFree(self.address.port).ok();
+  if (own->has_deleted_files) {
+    return Refusal("cannot restart ", self.id,
+                   ": the files of its store were deleted, so it would lose its data; ",
+                   "first do what 'lamppost health' says");
+  }
+  return own->serves_alone || (own->is_primary && !has_peer);
+}
+
 // Makes one plan. Each step relies on the members that the steps before it have set.
 class Planner {
  public:
@@ -36,7 +60,8 @@ class Planner {
          {&Planner::ReadLayout, &Planner::ReadReplacement, &Planner::FindSelf, &Planner::CheckInstallation,
           &Planner::CheckOptions, &Planner::CheckPorts, &Planner::CheckHostsOfNewCluster, &Planner::GetSecret,
           &Planner::ReadBackup, &Planner::GetUsers, &Planner::ComposeSettings, &Planner::CheckCluster,
-          &Planner::CheckSecretOfWitness, &Planner::CheckReplacement, &Planner::ConfirmRestore}) {
+          &Planner::CheckSecretOfWitness, &Planner::CheckReplacement, &Planner::ConfirmRestore,
+          &Planner::ConfirmRestart}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     SetupPlan plan{{self_}, layout_,   *secret_,
@@ -47,6 +72,7 @@ class Planner {
     plan.is_secret_new = is_secret_new_;
     plan.is_secret_added = is_secret_added_;
     if (changes_members_) plan.changes.replaced = replaced_;
+    plan.changes.restart = restart_;
     if (backup_) {
       plan.changes.data = ExchangeFor(self_.id, ParseSettings(settings_), request_.backup);
       plan.changes.data->predecessors = {backup_->cluster_id};
@@ -405,7 +431,8 @@ class Planner {
                      "port; use the command that 'lamppost setup' prints there");
     }
     return Refusal("no other node answers with this secret (", absl::StrJoin(failures, "; "),
-                   "); check the addresses, the firewall, and that the secret is from this cluster");
+                   "); check the addresses, the firewall, and that the secret is from this cluster",
+                   changes_witness_ ? ". If the other node is lost, too, replace it before the witness" : "");
   }
 
   // A running witness never calls the nodes, so a firewall may keep it from them.
@@ -459,6 +486,37 @@ class Planner {
     return host_->Confirm(DescribeRestore(request_.backup, *backup_) + "The old hosts must stay off.\n");
   }
 
+  // The survivor of a pair takes the new address from its changed members, so that it goes on serving.
+  bool NeedsRestart() const {
+    if (!installed_ || backup_) return false;
+    if (replaced_ && !(layout_.is_pair && changes_members_)) return true;
+    Settings before = installed_->settings;
+    return RunsWithAnotherWitness() ||
+           std::ranges::any_of(ParseSettings(settings_), [&](const auto& setting) {
+             return setting.first != kPeersSetting && before[setting.first] != setting.second;
+           });
+  }
+
+  // Suppose that an earlier run has written the settings, and was interrupted before the restart.
+  bool RunsWithAnotherWitness() const {
+    const bool names_witness = !request_.witness.empty() || absl::StartsWith(request_.replaced, kWitnessId);
+    if (!names_witness || self_.is_witness()) return false;
+    const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
+    return own.ok() && own->witness_url != layout_.witness->address.Url(Transport::kTls);
+  }
+
+  absl::Status ConfirmRestart() {
+    if (!NeedsRestart()) return absl::OkStatus();
+    const absl::StatusOr<bool> stops_service = WouldRestartStopService(layout_, self_, *secret_, host_);
+    if (!stops_service.ok()) return stops_service.status();
+    restart_ = Restart{.is_confirmed = *stops_service, .former_settings = installed_->text};
+    if (!*stops_service) return absl::OkStatus();
+    return host_->Confirm(absl::StrCat(
+        "This change restarts ", self_.id, ", and no other node can take over, so the service stops.\n",
+        layout_.witness ? absl::StrCat(self_.id, " may then serve again only after a force.\n") : "",
+        "To avoid that, ", kAwaitPeer, ".\n"));
+  }
+
   // The settings come last, because they mark the host as set up. After an interruption, the next run finds
   // the earlier files, and keeps them.
   absl::Status AddFiles(std::vector<SetupFile>* files) {
@@ -487,23 +545,14 @@ class Planner {
     return absl::OkStatus();
   }
 
-  // The survivor of a pair takes the new address from its changed members, so that it goes on serving.
-  bool NeedsRestart() const {
-    if (!installed_ || backup_) return false;
-    if (replaced_ && !(layout_.is_pair && changes_members_)) return true;
-    Settings before = installed_->settings;
-    return std::ranges::any_of(ParseSettings(settings_), [&](const auto& setting) {
-      return setting.first != kPeersSetting && before[setting.first] != setting.second;
-    });
-  }
-
   // A unit is started only when its node may serve, so a start must not wait: the other hosts come later. The
-  // restart of a node that has served waits, so that the user does not stop the other node too early.
+  // restart of a node that has served waits, so that the user does not stop the other node too early. A node
+  // that has served alone may need the user before it serves again.
   void AddCommands(std::vector<std::vector<std::string>>* commands) const {
-    if (NeedsRestart()) {
+    if (restart_) {
       commands->push_back({"systemctl", "restart", self_.Unit()});
       const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
-      if (!own.ok() || own->is_new) commands->back().push_back("--no-block");
+      if (!own.ok() || own->is_new || restart_->is_confirmed) commands->back().push_back("--no-block");
     }
     // From now on, the node reports an overdue backup.
     if (!self_.is_witness())
@@ -527,6 +576,7 @@ class Planner {
   std::optional<Server> replaced_;  // A lost node, with the address of its new host.
   Address old_address_;             // Of that node.
   bool changes_members_ = false;
+  std::optional<Restart> restart_;
   bool is_secret_unchecked_ = false;
   bool is_secret_new_ = false;
   bool is_secret_added_ = false;
@@ -554,6 +604,15 @@ std::string SetupPlan::SecretFor(const Server& server) const {
 
 absl::StatusOr<SetupPlan> PlanSetup(const SetupRequest& request, SetupHost* host) {
   return Planner(request, host).Run();
+}
+
+absl::Status RecheckRestart(const SetupPlan& plan, SetupHost* host) {
+  const HostChanges& changes = plan.changes;
+  if (!changes.restart) return absl::OkStatus();
+  const absl::StatusOr<bool> stops_service =
+      WouldRestartStopService(plan.layout, changes.self, plan.secret, host);
+  if (!stops_service.ok() || !*stops_service || changes.restart->is_confirmed) return stops_service.status();
+  return Refusal("cannot restart ", changes.self.id, ": no other node can take over any more; ", kAwaitPeer);
 }
 
 }  // namespace lamppost::cli

@@ -59,6 +59,7 @@ struct FakeHost : SetupHost {
     facts.id = host.running->changes.self.id;
     facts.serves_redis = layout.redis_port != 0;
     facts.has_witness = layout.witness.has_value();
+    facts.witness_url = layout.witness ? layout.witness->address.Url(Transport::kTls) : "";
     facts.is_pair = layout.is_pair;
     return facts;
   }
@@ -394,6 +395,72 @@ TEST_F(SetupPlanTest, OptionsForRedisReachTheOtherNodeAndCanBeAddedLater) {
   EXPECT_THAT(Install("b").changes.files, IsEmpty());
 }
 
+class RestartTest : public SetupPlanTest {
+ protected:
+  RestartTest() {
+    InstallAll();
+    Replace("new");
+    request_ = {};
+    request_.replaced = "W=new";
+    a().agrees = false;
+  }
+  FakeHost& a() { return hosts_["a"]; }
+};
+
+TEST_F(RestartTest, AsksForEachChangeAtANodeThatServesAlone) {
+  const std::string secret = Plan("b", "").value().SecretFor({"A", {}});
+  const SetupRequest moved = {.hosts = {"a", "b"}, .witness = "new", .redis_port = 6379};
+  const SetupRequest option = {.hosts = {}, .plain_text_from = "anywhere"};
+  for (const auto& [request, typed] :
+       {std::pair(request_, std::string()), {moved, ""}, {moved, secret}, {option, ""}}) {
+    request_ = request;
+    a().state.serves_alone = false;
+    EXPECT_THAT(CommandsOf(Plan("a", typed).value()), Contains("systemctl restart lamppost-kv@A"));
+    a().state.serves_alone = true;
+    EXPECT_EQ(RefusalAt("a", typed), "not confirmed");
+    EXPECT_THAT(a().shown, AllOf(HasSubstr("the service stops"), HasSubstr("wait until")));
+  }
+  a().agrees = true;
+  const SetupPlan plan = Plan("a", "").value();
+  EXPECT_THAT(CommandsOf(plan), Contains("systemctl restart lamppost-kv@A --no-block"));
+  EXPECT_TRUE(RecheckRestart(plan, &a()).ok());
+}
+
+TEST_F(RestartTest, AsksNothingWithoutARestart) {
+  a().state = {.id = "", .is_primary = true, .serves_alone = true, .has_deleted_files = true};
+  for (const char* replaced : {"W", ""}) {
+    request_.replaced = replaced;
+    EXPECT_THAT(CommandsOf(Plan("a", "").value()), Not(Contains(HasSubstr("restart"))));
+  }
+}
+
+TEST_F(RestartTest, NoticesAPeerThatFailsAfterThePlanning) {
+  const SetupPlan plan = Plan("a", "").value();
+  EXPECT_EQ(plan.changes.restart.value().former_settings, a().files["/etc/lamppost/kv-A.env"]);
+  EXPECT_TRUE(RecheckRestart(plan, &a()).ok());
+  hosts_.erase("b");  // A has not noticed that yet.
+  EXPECT_THAT(std::string(RecheckRestart(plan, &a()).message()), HasSubstr("no other node can take over"));
+  a().running.reset();
+  EXPECT_FALSE(RecheckRestart(plan, &a()).ok()) << "A does not answer, but has its port";
+  a().ports.clear();
+  EXPECT_TRUE(RecheckRestart(plan, &a()).ok());
+}
+
+TEST_F(RestartTest, NeverRestartsANodeWhoseFilesWereDeleted) {
+  a().agrees = true;
+  const SetupPlan plan = Plan("a", "").value();
+  a().state.has_deleted_files = true;
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("files of its store were deleted"));
+  EXPECT_FALSE(RecheckRestart(plan, &a()).ok());
+}
+
+TEST_F(RestartTest, SecondRunMakesUpForAnInterruptedRestart) {
+  const SetupPlan interrupted = Plan("a", "").value();
+  for (const SetupFile& file : interrupted.changes.files) a().files[file.path] = file.text;
+  EXPECT_THAT(CommandsOf(Install("a")), Contains("systemctl restart lamppost-kv@A"));
+  EXPECT_THAT(CommandsOf(Install("a")), Not(Contains(HasSubstr("restart"))));
+}
+
 class ReplacementTest : public SetupPlanTest {
  protected:
   ReplacementTest() {
@@ -533,6 +600,9 @@ TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {
   hosts_["a"].files["/var/lib/lamppost-backups/older"] = "";
   EXPECT_EQ(Outcome("a", {.backup = "older"}), "/var/lib/lamppost-backups/older");
   EXPECT_THAT(PlanRestore({}, &hosts_["a"])->changes.data->predecessors, ElementsAre("old"));
+  hosts_["a"].state.has_deleted_files = true;
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("snapshot save"), Not(HasSubstr("is kept"))));
   hosts_["a"].files.erase("/daily");
   EXPECT_THAT(Outcome("a", {}), HasSubstr("has no backup with keys"));
   EXPECT_THAT(Outcome("w", {}), HasSubstr("is a witness"));
