@@ -123,10 +123,11 @@ class Host:
         with open(path, "w", encoding="utf-8") as file:
             file.write(text)
 
-    def boot(self):
+    def boot(self, *kernel_options):
+        """In a container, systemd and its generators take the arguments of init for the kernel's options."""
         command = ["systemd-nspawn", "--quiet", "-D", self.directory, "-M", self.name, "--boot", "--register=no"]
         command += ["--keep-unit", "--console=pipe", "--network-bridge=" + self._bridge, "--timezone=off"]
-        command += [f"--bind={outside}:{inside}" for outside, inside in self._binds]
+        command += [f"--bind={outside}:{inside}" for outside, inside in self._binds] + list(kernel_options)
         with open(self.directory + ".console", "ab") as console:
             self._nspawn = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=console, stderr=console, start_new_session=True

@@ -128,6 +128,15 @@ class ProtectedPairTest(SetupTestCase):
         self.assert_refused("B", SETUP.replace("10.0.0.1 10.0.0.2", "10.0.0.2 10.0.0.1"), "already set up as B")
         self.assert_refused("A", f"echo other | {SETUP} --keep-password", "already has another password")
 
+    def test_only_member_gets_a_new_peer(self):
+        self.at("A", "apt-get purge -y lamppost")
+        self.pair.await_health("B", "B serves, and nothing is lost")
+        self.at("B", "lamppost member remove A --yes")
+        self.pair.await_health("B", "there is only one")
+        (block,) = blocks_of("pair/*", "Replace a host")
+        block = block.replace("=10.0.0.4", "").replace("10.0.0.4", "10.0.0.1").replace("the new A", "A")
+        self.assertRegex(self.pair.perform(block), PROTECTED)
+
     def test_replaced_hosts_join_again(self):
         pair = self.pair
         self.assertEqual(pair.redis("A", "SET kept 1"), ["OK"])

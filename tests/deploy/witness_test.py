@@ -1,11 +1,12 @@
 """Moves from a Redis to a pair with a witness, and runs the procedures of docs/pair."""
 
 import json
+import re
 import unittest
 
 import hosts
 from cluster import NAMES
-from procedures import blocks_of
+from procedures import blocks_of, invitations_in
 from two_hosts_test import LIMIT_S, NODES, TwoHosts
 
 
@@ -79,6 +80,47 @@ class WitnessTest(unittest.TestCase):
         self.assertEqual([pair.host(node).run(process) for node in "ABW"], processes)
         pair.follow("Back up every day")
 
+    def test_health_prints_the_commands_that_remove_a_forgotten_secret(self):
+        pair = self.pair
+        create, add, _, _ = blocks_of("pair/*", "Replace the secret")
+        pair.perform(create)
+        for node, path in ("B", "/root/nodes.secret"), ("W", "/root/witness.secret"):
+            pair.host(node).copy_in(f"{pair.host('A').directory}{path}", path)
+        pair.perform(add)
+        advice = pair.await_health("A", "A, B and the witness still trust an old secret.*\n(.*'sed .*)")[1]
+        for_nodes, for_witness = (re.search(f"'(sed [^']*)' at {at}", advice)[1] for at in ("A and B", "the witness"))
+        for node, command, verdict in (("A", for_nodes, "B and the witness still trust an old secret"),
+                                       ("B", for_nodes, "the witness still trusts an old secret"),
+                                       ("W", for_witness, "^Served and safe")):
+            pair.host(node).run(command)
+            for asked in NODES:
+                pair.await_health(asked, verdict if node == "W" else f"needs attention: {verdict}")
+        pair.follow("A host trusts an old secret")
+        self.assertEqual(pair.host("B").run("grep -c BEGIN /etc/lamppost/ca.crt"), "1\n")
+
+    def test_witness_with_a_wrong_secret_is_mended_by_setup(self):
+        pair, witness = self.pair, self.pair.host("W")
+        command, secret = invitations_in(pair.host("A").run("lamppost setup"))["W"]
+        join = f"echo {secret} | {command}"
+        witness.run("lamppost secret new | lamppost secret witness - >/etc/lamppost/secret")
+        pair.await_health("A", "the witness .* (fails the TLS handshake|denies access)")
+        witness.run(join)
+        witness.run(pair.await_health("A", "'(sed .*?)' at the witness")[1])
+        pair.await_health("A", "^Served and safe")
+
+        witness.write("/etc/lamppost/secret", pair.host("A").run("cat /etc/lamppost/secret"))
+        witness.run("systemctl restart lamppost-kv@W")
+        pair.await_health("A", "the witness .* has the cluster's secret")
+        witness.run(re.search("run '(.*?)', and then this command again", witness.run(f"! {join}"))[1])
+        witness.run(join)
+        pair.await_health("A", "^Served and safe")
+
+    def test_slow_primary_hands_over_at_either_host(self):
+        for node in NODES:
+            replica = NODES.replace(self.pair.pair_status(node)["primary"], "")
+            self.assertIn(f"primary {replica}", self.pair.host(node).run(f"lamppost hand-over {replica}"))
+            self.pair.await_safety()
+
     def test_empty_witness_protects_without_a_restart_of_the_nodes(self):
         pair = self.pair
         pair.operate("Empty the witness")
@@ -108,6 +150,10 @@ class WitnessTest(unittest.TestCase):
         pair.await_reply("A", "SET forced 1", "OK")
         pair.host("A").run("systemctl restart lamppost-kv@A")
         pair.await_reply("A", "GET forced", "1")
+        pair.host("B").run("systemctl enable lamppost-kv@B")
+        pair.host("B").power_off()
+        pair.host("B").boot("systemd.mask=lamppost-kv@B.service")
+        self.assertEqual(pair.host("B").ask("systemctl is-enabled lamppost-kv@B"), "masked-runtime\n")
         pair.perform(comeback)
         pair.await_everywhere("GET forced", "1")
         # B passes its clients on before it is in sync.

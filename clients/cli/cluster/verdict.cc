@@ -261,7 +261,7 @@ class FindingSearch {
   // Peers need a moment to connect to a node that has started.
   static constexpr uint64_t kStartMs = 10'000;
   static constexpr int64_t kClockErrorMsMax = 1000;
-  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1m' returns once the cluster is safe.";
+  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the cluster is safe.";
   static constexpr char kClearFaults[] = "A fault is injected; 'lamppost fault clear' ends it.";
 
   void ForEachAnswer(void (FindingSearch::*find)(const kv::v1::StatusResponse&)) {
@@ -303,7 +303,9 @@ class FindingSearch {
       Add(section::kRejection,
           {id + " was removed from the cluster", "Stop it, and send its clients to a member."});
     } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER) {
-      Add(section::kRejection, {id + " is not a member", "If it is new, add it with 'lamppost member add'."});
+      Add(section::kRejection,
+          {id + " is not a member",
+           "If it is new, run 'lamppost member add URL' at a member, with the URL of its port."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
       Add(section::kRejection, {"two processes have the id " + id, "Stop the copy, which rejects writes."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
