@@ -414,10 +414,11 @@ class RescueTest : public ::testing::TestWithParam<std::string> {
     return WaitFor("A's health", kPatience, [&] { return a_->client()->Status()->health() == health; });
   }
   // Returns the summary.
-  std::string Rescue() {
+  std::string Rescue(int exit_code = 0) {
     EXPECT_OK(WaitHealth(kv::v1::HEALTH_IN_SYNC));
-    const Finished finished = RunLamppostAt(a_->address(), {"rescue", a_->data_directory() + "/damaged-1"});
-    EXPECT_EQ(finished.exit_code, 0) << finished.err;
+    const Finished finished =
+        RunLamppostAt(a_->address(), {"rescue", a_->data_directory() + "/damaged-1", dump_});
+    EXPECT_EQ(finished.exit_code, exit_code) << finished.err;
     EXPECT_OK(cluster_->WaitConverged());
     return finished.out;
   }
@@ -478,21 +479,11 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
 
   Do(b_, {"del", "k000001"});
   ASSERT_OK(cluster_->WaitConverged());
-  EXPECT_THAT(Rescue(), HasSubstr("rescued 0 "));
+  EXPECT_THAT(Rescue(), HasSubstr("lack nothing readable"));
   EXPECT_FALSE(b_->client()->Get("k000001")->found());
 }
 
-// The rescue comes within the retention, so the nodes still know of their deletions.
-class TimelyRescueTest : public RescueTest {
- protected:
-  void SetUp() override {
-    ClusterOptions options;
-    options.tombstone_retention = "1h";
-    Start(options);
-  }
-};
-
-TEST_P(TimelyRescueTest, MergesWithLaterWritesAndNamesTheKeysInDoubt) {
+TEST_P(RescueTest, SavesTheKeysAfterLaterWritesAndNamesThoseInDoubt) {
   b_->Kill();
   Do(a_, {"put", "tombstone is lost", "old"});
   WriteTable(a_);
@@ -502,15 +493,14 @@ TEST_P(TimelyRescueTest, MergesWithLaterWritesAndNamesTheKeysInDoubt) {
   WriteTable(a_);
   ASSERT_OK(a_->Start());
   for (const char* key : {"deleted", "rewritten", "k000001"}) Do(a_, {"put", key, "old"});
-  const uint64_t old_counter = a_->client()->Status()->clock().counter();
   a_->Kill();
   Harm(a_, "target");
   ASSERT_NO_FATAL_FAILURE(Recover());
-  // Of concurrent writes, the higher timestamp wins.
-  while (a_->client()->Put("rewritten", "new").value().version().counter() <= old_counter) continue;
+  Do(a_, {"put", "rewritten", "new"});
   Do(a_, {"del", "deleted"});
-  const std::string summary = Rescue();
-  EXPECT_EQ(b_->client()->Text("k000001"), "old");
+  const std::string summary = Rescue(/*exit_code=*/6);
+  EXPECT_EQ(b_->client()->Text("k000001"), ValueOf(0));
+  EXPECT_THAT(ReadFile(dump_), HasSubstr(R"({"key":"k000001","value":"old"})"));
   EXPECT_EQ(b_->client()->Text("rewritten"), "new");
   EXPECT_FALSE(b_->client()->Get("deleted")->found());
   for (const char* key : {"deleted", "rewritten", "tombstone is lost"})
@@ -558,8 +548,6 @@ TEST_P(RescueTest, PeerThatHasLostItsDiskDoesNotVouchButTheReadableKeysAreRescue
 }
 
 INSTANTIATE_TEST_SUITE_P(Table, RescueTest, ::testing::Values("truncated", "deleted", "flipped"),
-                         [](const auto& test) { return test.param; });
-INSTANTIATE_TEST_SUITE_P(Table, TimelyRescueTest, ::testing::Values("truncated", "deleted", "flipped"),
                          [](const auto& test) { return test.param; });
 
 }  // namespace

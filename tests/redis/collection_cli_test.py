@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 
 from tests.redis.contents import LARGE, contents, differing_keys, fill
 from tests.redis.servers import RedisNode, ServerTest, cut_apart, heal, make_primary
@@ -120,9 +119,9 @@ class RescueTest(ServerTest):
         cut_apart(self.a, self.b)
         self.at_b = self.connect(self.b)
 
-    def rescue(self):
+    def rescue(self, **options):
         self.a.kill()
-        return self.b.json("rescue", self.a.data)
+        return self.b.json("rescue", self.a.data, self.a.folder / "rescued", **options)
 
     def test_carries_all_additions_and_removals(self):
         self.at_a.pipeline("HINCRBY hash old 2", "HDEL hash removed", "RPUSH list ended", "DEL list", "RPUSH list new",
@@ -135,15 +134,15 @@ class RescueTest(ServerTest):
         self.assertEqual(differing_keys(contents(self.at_b), expected), [])
         self.assertEqual(self.at_b.call("EXPIRETIME", "zset"), 9999999999)
 
-    def test_merges_with_the_writes_of_the_node_and_names_their_keys(self):
-        self.at_a.pipeline("RPUSH list ended", "ZADD zset 2 ended", "XADD stream 2-0 ended 1")
-        time.sleep(0.01)  # The following writes have later timestamps.
-        self.at_b.pipeline("DEL list zset stream", "RPUSH list new")
-        time.sleep(0.01)
-        self.at_a.pipeline("ZADD zset 3 later", "HDEL hash removed")
-        self.assertEqual(self.rescue()["concurrent"], ["list", "stream", "zset"])
-        self.assertEqual(self.at_b.pipeline("LRANGE list 0 -1", "ZRANGE zset 0 -1", "EXISTS stream", "HKEYS hash"),
-                         [[b"new"], [b"later"], 0, [b"old"]])
+    def test_saves_whole_keys_if_the_node_has_written_in_the_cut(self):
+        fill(self.at_a, large=15_000)
+        self.at_a.pipeline("HDEL hash removed", "DEL zset")
+        self.at_b.pipeline("DEL hash", "RPUSH list new")
+        in_store, at_node = contents(self.at_a), contents(self.at_b)
+        self.assertEqual([each["key"] for each in self.rescue(exit_codes=[6])["deletions"]], ["zset"])
+        self.assertEqual(contents(self.at_b), at_node)
+        self.b.cli("load", self.a.folder / "rescued")
+        self.assertEqual(differing_keys(contents(self.at_b), in_store), [b"list", b"zset"])
 
     def test_carries_removals_whose_tombstones_the_store_has_collected(self):
         self.at_a.pipeline("RPUSH list new", "LPOP list", "DEL zset", "HDEL hash removed")

@@ -129,15 +129,17 @@ class DamageTest(ServerTest):
             reader.result()
         self.assertTrue(self.assert_later_writes(nodes[0]))
 
-    def run_named_command(self, node, folder=None):
+    def run_named_command(self, node, folder=None, exit_code=0):
         """Stops the node, and runs the latest command of its log. Returns its summary."""
         wait_for_log(node, 'run="')  # The node first closes its ports and reads its files.
         self.assertRaises(ConnectionError, node.call, "PING")
         node.stop()
         self.assertEqual(list(node.data.glob("damaged-*")), [])
-        return json.loads(subprocess.run(
-            re.findall(r'run="(.*?)"', node.log())[-1] + " -o json", shell=True, check=True, cwd=folder,
-            env={**os.environ, "PATH": os.path.dirname(PROGRAMS.cli)}, stdout=subprocess.PIPE).stdout)
+        result = subprocess.run(
+            re.findall(r'run="(.*?)"', node.log())[-1] + " -o json", shell=True, check=False, cwd=folder,
+            env={**os.environ, "PATH": os.path.dirname(PROGRAMS.cli)}, stdout=subprocess.PIPE)
+        self.assertEqual(result.returncode, exit_code)
+        return json.loads(result.stdout)
 
     def rescue(self, node, peer):
         """Does what the log of the node says. Returns the summary of the rescue."""
@@ -195,9 +197,14 @@ class WithoutWitnessTest(DamageTest):
         start(b)
         self.assertEqual(b.call("INCRBY", "orders", 10), 11)
         a.start()
-        self.assertEqual(self.rescue(a, b)["concurrent"], ["orders"])
-        self.assertEqual(self.connect(a).pipeline("GET orders", "LRANGE jobs 0 -1", "GET deleted"),
-                         [b"12", [b"b", b"c"], None])
+        wait_for_log(a, OWES_WRITES)
+        folder = self.folder()
+        summary = self.run_named_command(a, folder, exit_code=6)
+        self.assertEqual(lines_of(folder / summary["file"]),
+                         [{"key": "jobs", "type": "list", "elements": ["b", "c"]}, {"key": "orders", "value": "2"}])
+        self.assertEqual([each["key"] for each in summary["deletions"]], ["deleted"])
+        self.replace(a, b)
+        self.assertEqual(self.connect(a).pipeline("GET orders", "EXISTS jobs", "GET deleted"), [b"11", 0, b"1"])
 
     def test_writes_count_although_the_damage_has_destroyed_the_state_that_records_them(self):
         a, b = self.start_cluster("--failover-wait", "4s")

@@ -446,17 +446,21 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
   dump->add_option("--prefix", arguments->prefix, "Save only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
-  CLI::App* rescue = app->add_subcommand("rescue", "Give --node the writes that only a damaged store has");
+  CLI::App* rescue =
+      app->add_subcommand("rescue", "Merge or save the writes that only a damaged or lost store has");
   rescue
       ->add_option("DIR", arguments->rescue.directory,
                    "A folder damaged-N, or a stopped node's data directory")
       ->required();
   CLI::Option* const file =
-      rescue->add_option("FILE", arguments->file, "With --all: the file for load; - writes to stdout");
+      rescue->add_option("FILE", arguments->file,
+                         "Save the keys here if they cannot merge; - writes to stdout [rescued-TIME.jsonl]");
   CLI::Option* const all = rescue->add_flag("--all", arguments->rescue.all,
                                             "Export all readable keys to FILE, without asking a node");
   all->needs(file);
-  file->needs(all);
+  rescue->final_callback([arguments, file] {
+    if (file->empty()) arguments->file.clear();
+  });
 }
 
 void AddHealthVerbs(CLI::App* app, RawArguments* raw) {

@@ -703,7 +703,7 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
         "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.pair().loss().description()),
         ".\nAfterwards, raise the counters from which your application takes its ids. If the lost store "
         "turns up later, do not start a node with it; 'lamppost rescue' finds the writes that only it "
-        "has.\n");
+        "has, but merges them only until a client writes.\n");
   }
   std::string warning = absl::StrCat(
       "Forcing ", node_id,

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
@@ -29,8 +30,17 @@ kv::VersionVector CappedAt(uint64_t counter_max, const kv::VersionVector& writes
 
 void RescuePlan::AddHeld(const std::string& stored_key, const kv::Version& version) {
   if (kv::IsSystemKey(stored_key)) return;
-  held_.emplace(stored_key, Held{version.timestamp, version.value.has_value()});
+  held_.emplace(stored_key, Held{.timestamp = version.timestamp,
+                                 .has_value = version.value.has_value(),
+                                 .is_removal = version.replaces_expired,
+                                 .is_amendment = version.value && !version.amendments.empty(),
+                                 .may_expire = version.expires_unix_ms != 0});
   if (version.IsHeader()) held_headers_.emplace(stored_key, version);
+  const std::optional<kv::ElementKey> element = kv::ParseElementKey(stored_key);
+  const auto header = element && version.value ? held_headers_.find(element->key) : held_headers_.end();
+  if (header == held_headers_.end() || header->second.value->kind != element->kind) return;
+  bool& has_elements = held_.at(header->first).has_elements;
+  has_elements = has_elements || kv::ShownValue(version, kv::AmendmentsOf(header->second).cutoff);
 }
 
 // Of the system records, only the ledger has data of clients. The members decide about all others.
@@ -46,6 +56,7 @@ void RescuePlan::AddStored(const kv::ReadableEntry& entry) {
   }
   result_.version_vector.Raise(version->timestamp.origin, version->timestamp.counter);
   if (!IsLacked(*version)) return;
+  known_ = kv::RaisedBy(*version, std::move(known_));
   version = WithoutUnconfirmed(key, *std::move(version));
   if (version && IsLacked(*version)) chosen_.emplace(key, *std::move(version));
 }
@@ -99,6 +110,7 @@ void RescuePlan::AddHeaders() {
     std::optional<kv::Version> header =
         store_->MayHide(key) ? GuessHeader(key, known, chosen_) : std::nullopt;
     if (!header) continue;
+    guessed_headers_.emplace(key, *header);
     chosen_.insert_or_assign(key, *std::move(header));
     result_.shortcomings.affected.insert(key);
   }
@@ -127,31 +139,83 @@ void RescuePlan::AddCollectedTombstones() {
   }
 }
 
+// Only amendments depend on the node's version. The first row that applies decides:
+//
+// | the node's version of the key          | rewrite | why                                           |
+// | is missing                             | perhaps | the node may have collected its own removal   |
+// | is a base that the store does not know | yes     | a removal, or a rescue that was interrupted   |
+// | has an expiry, or no elements          | yes     | the node may remove it before the merge       |
+// | is any other                           | no      | only a client can end it                      |
+bool RescuePlan::MustRewrite(const std::string& key) const {
+  const auto stored = chosen_.find(key);
+  if (stored == chosen_.end() || !stored->second.value || stored->second.amendments.empty()) return false;
+  const auto it = held_.find(key);
+  if (it == held_.end()) return !node_.key_gc_watermark.IsCoveredBy(known_);
+  const Held& held = it->second;
+  const auto header = held_headers_.find(key);
+  if (header == held_headers_.end())
+    return held.may_expire || (!held.is_amendment && !known_.Covers(held.timestamp));
+  const bool is_empty = !held.has_elements && header->second.value->kind != kv::Value::Kind::kStream;
+  return held.may_expire || is_empty || !known_.Covers(kv::AmendmentsOf(header->second).cutoff.base);
+}
+
 RescuePlan::Result RescuePlan::Finish() {
   const kv::State& state = store_->state();
-  // Without the counters above the last write, a store that has nothing new changes nothing at the node.
-  result_.version_vector.RaiseAll(CappedAt(state.max_write, state.version_vector));
+  kv::VersionVector& version_vector = result_.version_vector;
+  // The counters above the last write must not make the node look as if it lacked something.
+  version_vector.RaiseAll(CappedAt(state.max_write, state.version_vector));
+  known_.RaiseAll(state.version_vector);
+  for (const auto& [origin, counter] : known_)
+    version_vector.Raise(origin, std::min(counter, node_.version_vector.At(origin)));
   AddHeaders();
   AddCollectedTombstones();
   result_.shortcomings.affected.merge(store_->AffectedKeys());
-  result_.may_lose_writes =
-      !store_->has_latest_state() || !result_.version_vector.IsCoveredBy(node_.version_vector);
+  result_.may_lose_writes = !store_->has_latest_state() || !version_vector.IsCoveredBy(node_.version_vector);
   if (!result_.may_lose_writes) result_.shortcomings.affected.clear();
-  std::set<std::string> keys;
-  for (auto& [key, version] : chosen_) {
-    if (!kv::IsSystemKey(key)) keys.emplace(kv::OwnerOf(key));
-    result_.version_vector.Raise(version.timestamp.origin, version.timestamp.counter);
-    result_.versions.push_back({key, std::move(version)});
+  for (const auto& [key, version] : chosen_) {
+    if (!kv::IsSystemKey(key)) result_.keys.emplace(kv::OwnerOf(key));
+    version_vector.Raise(version.timestamp.origin, version.timestamp.counter);
   }
-  result_.keys = keys.size();
-  for (const std::string& key : keys) {
+  known_.RaiseAll(version_vector);
+  result_.is_too_late = !node_.client_writes.IsCoveredBy(version_vector);
+  for (const std::string& key : result_.keys) {
+    if (MustRewrite(key)) result_.rewritten.insert(key);
     const auto it = held_.find(key);
-    if (it != held_.end() && !result_.version_vector.Covers(it->second.timestamp))
+    if (it != held_.end() && !it->second.is_removal && !known_.Covers(it->second.timestamp))
       result_.shortcomings.concurrent.insert(key);
+  }
+  for (auto& [key, version] : std::exchange(chosen_, {})) {
+    if (!result_.rewritten.contains(std::string(kv::OwnerOf(key))))
+      result_.versions.push_back({key, std::move(version)});
   }
   std::ranges::stable_sort(result_.versions, {},
                            [](const kv::KeyedVersion& entry) { return entry.version.timestamp.counter; });
-  return std::move(result_);
+  return std::exchange(result_, {});
+}
+
+void RescuePlan::CollectStored(const kv::ReadableEntry& entry, Versions* stored) {
+  const std::string key(entry.key);
+  std::optional<kv::Version> version = store_->Decode(key, entry.value);
+  if (!version || version->timestamp.origin.node_id == ReadableStore::kUnknownNode) return;
+  if (IsLacked(*version)) version = WithoutUnconfirmed(key, *std::move(version));
+  if (version) stored->emplace(key, *std::move(version));
+}
+
+void RescuePlan::FillGaps(const std::set<std::string>& keys, const Versions& held, Versions* stored) const {
+  for (const auto& [key, version] : held) {
+    if (!known_.Covers(version.timestamp) || !store_->MayHide(key)) continue;
+    const auto [it, is_new] = stored->emplace(key, version);
+    if (it->second.timestamp < version.timestamp) it->second = version;
+  }
+  for (const std::string& key : keys) {
+    if (const auto it = guessed_headers_.find(key); it != guessed_headers_.end())
+      stored->insert_or_assign(key, it->second);
+    if (!store_->MayHide(key)) continue;
+    const auto known = stored->find(key);
+    std::optional<kv::Version> header =
+        GuessHeader(key, known == stored->end() ? nullptr : &known->second, *stored);
+    if (header) stored->insert_or_assign(key, *std::move(header));
+  }
 }
 
 }  // namespace lamppost::cli

@@ -6,6 +6,11 @@
 // | a write that an undo would take back            | the version from before that write             |
 // | an element that is later than its header        | also a stand-in for the unreadable header      |
 // | collected the tombstone of the node's version   | a new tombstone, unless damage hides that key  |
+// | amended a value that the node may have removed  | the whole value, which it writes anew          |
+//
+// The last row keeps the merge exact although the node cleans up. Suppose that the store has extended the
+// expiry of a hash, or has pushed a job to an empty list. The node removes the old value by itself, at any
+// moment, and that removal would end the fields or the job.
 //
 // Holds the node's keys and the chosen versions in memory. Pure; not thread-safe.
 #ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_RESCUE_PLAN_H_
@@ -29,7 +34,7 @@ namespace lamppost::cli {
 struct Shortcomings {
   std::set<std::string> unconfirmed;  // They have a write that no client may have seen.
   std::set<std::string> affected;     // The damage may hide some of their writes or removals.
-  std::set<std::string> concurrent;  // The node has writes that the store did not know, so one side may lose.
+  std::set<std::string> concurrent;   // The node has writes that the store did not know.
   std::set<std::string> undecodable;  // The damage has destroyed the origin of a write, so it cannot merge.
 };
 
@@ -39,11 +44,15 @@ class RescuePlan {
     Origin origin;
     kv::VersionVector version_vector;
     bool serves_with_witness = false;
+    kv::VersionVector key_gc_watermark = {};  // These two as in DataState.
+    kv::VersionVector client_writes = {};
   };
   struct Result {
-    std::vector<kv::KeyedVersion> versions;  // By their counters, as in a catch-up.
-    kv::VersionVector version_vector;        // Covers them, and all other writes of the store.
-    size_t keys = 0;                         // The clients' keys among them.
+    std::set<std::string> keys;              // The clients' keys with writes that the node lacks.
+    std::set<std::string> rewritten;         // Those of them that it has to write anew.
+    std::vector<kv::KeyedVersion> versions;  // Of all others, by their counters, as in a catch-up.
+    kv::VersionVector version_vector;        // Covers all writes that the store has known.
+    bool is_too_late = false;                // The node would refuse the merge with RESCUE_TOO_LATE.
     bool may_lose_writes = false;            // The node may lack writes in the unreadable parts.
     Shortcomings shortcomings;
   };
@@ -51,16 +60,27 @@ class RescuePlan {
   // The store must outlive the plan.
   RescuePlan(Node node, ReadableStore* store) : node_(std::move(node)), store_(store) {}
 
-  // Call these three in this order: for each version of the node, for each entry of the store, and once.
+  // Call these three in this order: for each version of the node by its key, for each entry of the store, and
+  // once.
   void AddHeld(const std::string& stored_key, const kv::Version& version);
   void AddStored(const kv::ReadableEntry& entry);
   Result Finish();
+
+  // After Finish, these two give the store's side of some keys. The first one takes their entries again, and
+  // leaves out the writes that the node would not get. The second one replaces the unreadable versions as far
+  // as possible. held: the node's versions of these keys.
+  void CollectStored(const kv::ReadableEntry& entry, Versions* stored);
+  void FillGaps(const std::set<std::string>& keys, const Versions& held, Versions* stored) const;
 
  private:
   // A version of the node.
   struct Held {
     Timestamp timestamp;
     bool has_value = false;
+    bool is_removal = false;  // The node has written it for an expired value or an empty collection.
+    bool is_amendment = false;
+    bool may_expire = false;
+    bool has_elements = false;
     bool is_readable_in_store = false;  // Of its key, with any version.
   };
 
@@ -69,6 +89,7 @@ class RescuePlan {
   std::optional<kv::Version> WithoutUnconfirmed(const std::string& stored_key, kv::Version version);
   void AddHeaders();
   void AddCollectedTombstones();
+  bool MustRewrite(const std::string& key) const;
 
   const Node node_;
   ReadableStore* const store_;
@@ -76,6 +97,8 @@ class RescuePlan {
   Versions held_headers_;
   std::optional<std::map<std::string, std::string>> earlier_records_;  // See WithoutUnconfirmed.
   Versions chosen_;
+  Versions guessed_headers_;
+  kv::VersionVector known_;  // The writes that the store has known, as far as that is readable.
   Result result_;
 };
 

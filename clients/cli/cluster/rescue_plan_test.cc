@@ -102,6 +102,39 @@ TEST_F(RescuePlanTest, AMissingKeyCountsAsDeletedUnlessTheDamageMayHideIt) {
   EXPECT_THAT(result.shortcomings.affected, ElementsAre("hidden"));
 }
 
+TEST_F(RescuePlanTest, RewritesTheAmendedValuesThatTheNodeMayRemoveByItself) {
+  kv::Amendments amendments;
+  amendments.additions = {At(5).timestamp};
+  kv::Version header = At(5);
+  header.value->kind = kv::Value::Kind::kSet;
+  header.amendments = kv::EncodeAmendments(amendments);
+  kv::Version removal;
+  removal.timestamp = {30, node_.origin};
+  removal.replaces_expired = true;
+  held_ = {
+      {"empty", header}, {"expires", header}, {"removed", removal}, {"replaced", removal}, {"stays", header}};
+  held_["expires"].expires_unix_ms = 1;
+  for (const char* key : {"expires", "stays"})
+    held_[kv::EncodeElementKey({key, kv::Value::Kind::kSet, "member"})] = At(5);
+  node_.key_gc_watermark = {{node_.origin, 25}};
+  header.timestamp.counter = 15;
+  for (const char* key : {"collected", "empty", "expires", "removed", "stays"})
+    stored_[key] = RecordOf(header);
+  stored_["replaced"] = RecordOf(At(15));
+  const RescuePlan::Result result = Plan();
+  EXPECT_THAT(result.rewritten, ElementsAre("collected", "empty", "expires", "removed"));
+  EXPECT_EQ(result.versions.size(), 2u);
+  EXPECT_THAT(result.shortcomings.concurrent, IsEmpty());
+}
+
+TEST_F(RescuePlanTest, IsTooLateAfterAWriteOfAClientThatTheStoreDoesNotKnow) {
+  node_.client_writes = {{a_, 10}, {node_.origin, 1}};
+  EXPECT_FALSE(Plan().is_too_late);
+  node_.version_vector.Raise(node_.origin, 2);
+  node_.client_writes.Raise(node_.origin, 2);
+  EXPECT_TRUE(Plan().is_too_late);
+}
+
 TEST_F(RescuePlanTest, NamesAWriteWhoseOriginIsUnreadable) {
   stored_["key"] = RecordOf(At(15));
   state_.dictionary = {};

@@ -539,7 +539,7 @@ class FindingSearch {
     if (!status.set_aside().empty()) {
       warn(section::kDamage,
            id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
-           "Check its disk, and run 'lamppost rescue'.");
+           absl::StrCat("Check its disk, and run 'lamppost rescue ", status.set_aside(0), "' at its host."));
     }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
       warn(section::kFullDisk,

@@ -248,8 +248,9 @@ absl::Status Supervisor::Start() {
   Log(LogLevel::kInfo, "serving", fields);
   for (const std::string& store : SetAsideStores(settings_.data_directory)) {
     Log(LogLevel::kWarn,
-        "a damaged store was set aside; delete it only after this command has rescued the writes that no "
-        "member has",
+        "a damaged store was set aside; delete it only after this command has merged or saved the writes "
+        "that "
+        "no member has",
         {{"run", RescueCommand(CommandAt(settings_, settings_.listen[0]) + " rescue", store)}});
   }
   return absl::OkStatus();

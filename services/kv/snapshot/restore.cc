@@ -252,6 +252,7 @@ Restoration::Restoration(Identity identity, State snapshot, const StoreReader* s
   state_.version_vector = snapshot_.version_vector;
   state_.gc_watermark = snapshot_.gc_watermark;
   state_.key_gc_watermark = snapshot_.key_gc_watermark;
+  state_.client_writes = snapshot_.client_writes;
   state_.dictionary = snapshot_.dictionary;
   state_.cluster_id = snapshot_.cluster_id;
   state_.shape = snapshot_.shape;

@@ -61,6 +61,9 @@ void RawNode::Begin(uint64_t unix_us) {
   is_in_group_ = true;
   ++groups_;
   began_ms_ = NowMs();
+  // The connections that have waited for unconfirmed writes are closed by now.
+  if (failover_ != nullptr && !Serves() && failover_->route().kind != Route::Kind::kDrain)
+    replica_->DiscountUnconfirmed();
   replica_->Begin(began_ms_, unix_us);
   replica_->LimitData(Serves());
   full_at_bytes_ = replica_->written_bytes() + host_.group_bytes_max;
@@ -79,7 +82,12 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
   RunReadOnly();
 }
 
+// A replica would not notice a client that writes at the primary before the merged versions arrive there.
 absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
+  if (failover_ != nullptr && failover_->route().kind == Route::Kind::kTunnel) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
+                     "cannot rescue: the other node is the primary; name that node in --node");
+  }
   absl::StatusOr<bool> is_merged = replica_->Rescue(std::move(part));
   AnnounceKeyChanges();
   return is_merged;

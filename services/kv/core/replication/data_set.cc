@@ -101,6 +101,33 @@ void DataSet::NoteRedisWrite(const Timestamp& write, bool is_logged) {
   if (!is_logged) state_.final_redis_counter = write.counter;
 }
 
+void DataSet::NoteClientWrite(const Timestamp& write) {
+  state_.client_writes.Raise(write.origin, write.counter);
+  group_->changes_state = true;
+}
+
+void DataSet::RaiseClientWrites(const VersionVector& writes) {
+  for (const auto& [origin, counter] : writes) {
+    const uint64_t covered = std::min(counter, state_.version_vector.At(origin));
+    if (covered > state_.client_writes.At(origin)) NoteClientWrite({covered, origin});
+  }
+}
+
+// Suppose that a primary fails under load, and that its peer serves alone and then loses its disk. The former
+// primary has writes that the lost store does not know. But no client has got a reply to them, so they must
+// not prevent a rescue. The latest final write stands for the earlier writes of clients.
+void DataSet::DiscountUnconfirmed() {
+  if (!HasUnconfirmed()) return;
+  const uint64_t final_counter = std::max(state_.final_redis_counter, undo_log_.forgotten_counter());
+  VersionVector remaining;
+  for (const auto& [origin, counter] : state_.client_writes) {
+    const bool is_logged = final_counter < counter && counter <= state_.redis_writes.At(origin);
+    if (!is_logged || final_counter > 0) remaining.Raise(origin, is_logged ? final_counter : counter);
+  }
+  group_->changes_state |= remaining != state_.client_writes;
+  state_.client_writes = std::move(remaining);
+}
+
 void DataSet::NoteReceived(const Timestamp& write) {
   state_.received.Raise(write.origin, write.counter);
   last_writes_.Raise(write.origin, write.counter);

@@ -255,6 +255,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
     horizon_ = HorizonTracker();
   collector_.SetEarly(members_.HasGivenUpAny());
   collector_.BeginGroup();
+  rescue_.ClearIfIdle(group_.now_ms);
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
   if (IsUndoing()) {
@@ -398,14 +399,8 @@ absl::StatusOr<WriteResult> Replica::Execute(Proposal&& proposal, RequestTag tag
       return OutcomeUnknown("the other node may have run an earlier attempt, and this pair has no witness");
   }
   if (proposal.transact) {
-    const auto list_names = [&] { return writer_.ListNamesFor(&proposal, LeastCounter()); };
-    const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count(),
-                                     proposal.has_all_writes};
-    Transaction transaction(store_, data_.table(), group_.unix_ms, &writer);
-    absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
-    if (!operations.ok()) return operations.status();
-    if (operations->empty()) return WriteResult();
-    proposal.operations = *std::move(operations);
+    if (absl::Status status = Transact(&proposal); !status.ok()) return status;
+    if (proposal.operations.empty()) return WriteResult();
   }
   std::optional<absl::Status> refusal = WriteRefusal();
   if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = DeletionRefusal();
@@ -416,6 +411,18 @@ absl::StatusOr<WriteResult> Replica::Execute(Proposal&& proposal, RequestTag tag
   }
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(std::move(proposal), std::move(tag));
+}
+
+// Replaces the operations by those of the proposal's transaction.
+absl::Status Replica::Transact(Proposal* proposal) {
+  const auto list_names = [&] { return writer_.ListNamesFor(proposal, LeastCounter()); };
+  const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count(),
+                                   proposal->has_all_writes};
+  Transaction transaction(store_, data_.table(), group_.unix_ms, &writer);
+  absl::StatusOr<std::vector<Operation>> operations = proposal->transact(&transaction);
+  if (!operations.ok()) return operations.status();
+  proposal->operations = *std::move(operations);
+  return absl::OkStatus();
 }
 
 absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, RequestTag tag) {
@@ -518,6 +525,7 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   if (message.last && (message.full || message.repair_buckets == 0)) {
     CompareOwnWrites(message.to.At(me()));
     data_.RaiseVersionVector(message.to);
+    data_.RaiseClientWrites(message.client_writes);
     AdoptRequests(link, message);
   }
   receiver_.Merged(link, message, group_.now_ms);
@@ -539,30 +547,63 @@ void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
 }
 
 absl::StatusOr<bool> Replica::Rescue(RescuePart part) {
-  const bool is_last = part.is_last;
+  if (rescue_.HasAccepted(part)) return rescue_.memory_bytes() == 0;
   SyncMessage message;
   message.clock = {part.version_vector.Max(), part.store};
   message.progress = message.clock.counter;
-  message.to = std::move(part.version_vector);
-  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(part.writes.versions));
-  message.last = is_last;
+  message.to = part.version_vector;
+  message.entries = std::make_shared<const std::vector<KeyedVersion>>(part.writes.versions);
+  message.last = part.is_last;
   if (absl::Status status = CheckRescue(message); !status.ok()) return status;
+  const uint64_t held_bytes = part.number == 0 ? 0 : rescue_.memory_bytes();
+  if (absl::Status status = node_.CheckDiskRoom(held_bytes + part.writes.memory_bytes); !status.ok())
+    return status;
+  if (absl::Status status = rescue_.Add(std::move(part), group_.now_ms); !status.ok()) return status;
+  if (!message.last && rescue_.memory_bytes() < data_.table()->command_bytes_max() / 2) return false;
+  const absl::Status status = MergeRescued(std::move(message), rescue_.Take());
+  if (status.ok()) return true;
+  rescue_.Clear();
+  return status;
+}
+
+// The end counts as the write of a client, because another store would not know these writes either.
+absl::Status Replica::MergeRescued(SyncMessage message, RescuedWrites writes) {
   writer_.EndEvent();
   CompareOwnWrites(message.to.At(me()));
   if (message.to.NewestIncarnation(options_.node_id) > me().incarnation) {
     data_.AddIncarnation({options_.node_id, message.to.NewestIncarnation(options_.node_id)});
     StartNewIncarnation("a rescued store has a newer one");
   }
+  for (Proposal& proposal : writes.rewrites) {
+    if (absl::Status status = Rewrite(std::move(proposal)); !status.ok()) return status;
+  }
+  writer_.EndEvent();
+  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(writes.versions));
   const size_t first_key_change = key_changes()->Seal();
   const Refusal refusal = merger_.Merge(
       message, [] { return false; }, std::bind_front(&Replica::OnLoss, this));
-  if (refusal == Refusal::kNone && is_last) data_.RaiseVersionVector(message.to);
+  const bool is_complete = refusal == Refusal::kNone && message.last;
+  if (is_complete) data_.RaiseVersionVector(message.to);
   MergeSiblings(first_key_change);
-  if (refusal == Refusal::kNone) return true;
+  if (is_complete) data_.NoteClientWrite(data_.AddEmptyEvent());
+  if (refusal == Refusal::kNone) return absl::OkStatus();
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    "cannot rescue: the store of this node is damaged, too; see its log");
 }
 
+absl::Status Replica::Rewrite(Proposal proposal) {
+  proposal.is_rescued = true;
+  if (proposal.transact) {
+    if (absl::Status status = Transact(&proposal); !status.ok()) return status;
+  }
+  if (proposal.operations.empty()) return absl::OkStatus();
+  return WriteUnchecked(std::move(proposal), RequestTag()).status();
+}
+
+// Suppose that clients have written since the store lost contact. The nodes no longer wait for that store, so
+// they may have collected the tombstones of finished jobs, and folded the sums to which it has added. Even
+// otherwise, both sides may have taken the same job. So the store has to know all writes of clients.
+//
 // Suppose that the node adopted the vector while a member had a write that is unreadable in the store. No
 // catch-up would bring that write any more. Only the store's own node may be absent, because any new store of
 // it has got its data from the others.
@@ -576,6 +617,12 @@ absl::Status Replica::CheckRescue(const SyncMessage& message) const {
   if (!are_entries_covered || CheckContent(message, version_vector(), [](size_t) {}) != Refusal::kNone)
     return InvalidInput(reasons::kMessageInvalid,
                         "cannot rescue: a version or the version vector is invalid");
+  if (!data_.state().client_writes.IsCoveredBy(message.to)) {
+    return Precondition(
+        reasons::kRescueTooLate,
+        "cannot rescue: clients have made writes that the store does not know, so a merge may "
+        "not be exact; 'lamppost rescue' saves the keys in a file instead");
+  }
   for (const auto& [origin, counter] : message.to) {
     if (counter <= version_vector().At(origin)) continue;
     if (!members_.IsKnown(origin.node_id) && !members_.IsRemoved(origin.node_id)) {
@@ -596,7 +643,7 @@ absl::Status Replica::CheckRescue(const SyncMessage& message) const {
                                        "and start or remove every other member"));
     }
   }
-  return node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message)));
+  return absl::OkStatus();
 }
 
 // Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,

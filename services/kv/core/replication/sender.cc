@@ -84,6 +84,8 @@ void Sender::SendPush(Peer* peer, const Push& push) {
   message.receiver_incarnation = peer->incarnation();
   message.from = {{self, peer->link().own_sent()}};
   message.to = {{self, push.to}};
+  if (const uint64_t counter = data_->state().client_writes.At(self); counter != 0)
+    message.client_writes = {{self, counter}};
   message.entries = push.entries;
   message.requests = push.requests;
   Send(peer, std::move(message), push.bytes);
@@ -93,7 +95,10 @@ void Sender::SendPush(Peer* peer, const Push& push) {
 // Sends a message of a catch-up, which names its predecessor.
 void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
   message.after = peer->link().last_chunk_sequence();
-  if (message.last) message.requests_after = peer->mutable_link()->mutable_requests()->last_sequence;
+  if (message.last) {
+    message.requests_after = peer->mutable_link()->mutable_requests()->last_sequence;
+    message.client_writes = data_->state().client_writes;
+  }
   Send(peer, std::move(message), bytes);
   peer->mutable_link()->RecordChunk(bytes);
 }

@@ -11,6 +11,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
@@ -44,6 +45,13 @@ void MarkAsRewrite(KeyChange* change) {
 bool WritesMap(const Operation& operation) {
   const auto* put = operation.As<action::Put>();
   return put != nullptr ? IsCollection(put->value.kind) : operation.Is<action::ChangeFields>();
+}
+
+// See DataState::client_writes. The cache of scripts is no data, and even a script that only reads fills it.
+bool IsOfClient(const Operation& operation) {
+  if (IsSystemKey(operation.key) || operation.Is<action::StoreMerge>()) return false;
+  const auto* removal = operation.As<action::RemoveExpired>();
+  return removal != nullptr ? removal->is_eviction : OwnerOf(operation.key) != kScriptsKey;
 }
 
 // A request id names its event. Two writes of one event can give a collection the same version, so a
@@ -322,6 +330,8 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   result.version = open_event_->timestamp;
   const uint64_t counter = result.version.counter;
   const CausalContext& causal_context = open_event_->causal_context;
+  const auto is_of_client = [](const Step& step) { return IsOfClient(*step.operation); };
+  if (!proposal.is_rescued && absl::c_any_of(steps, is_of_client)) data_->NoteClientWrite(result.version);
   written.entries.reserve(steps.size());
   table_->key_changes()->Seal();
   for (Step& step : steps) {

@@ -21,6 +21,9 @@ constexpr uint8_t kHasHiddenHash = 0x10;
 constexpr uint8_t kHasClusterId = 0x20;
 constexpr uint8_t kClusterIdIsFinal = 0x40;
 constexpr uint8_t kHasKeyGcWatermark = 0x80;  // Otherwise it equals the GC watermark.
+// Its later flags. The byte is absent if it has none of them.
+constexpr uint8_t kIsPair = 0x01;
+constexpr uint8_t kHasClientWrites = 0x02;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -170,10 +173,13 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
   for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.listed_tombstones})
     PutVarint(number, &out);
-  if (data.redis_writes.empty() && node.shape == Shape::kCluster) return out;
+  const uint8_t later_flags =
+      (node.shape == Shape::kPair ? kIsPair : 0) | (data.client_writes.empty() ? 0 : kHasClientWrites);
+  if (data.redis_writes.empty() && later_flags == 0) return out;
   PutVersionVector(data.redis_writes, &out);
   PutVarint(data.final_redis_counter, &out);
-  if (node.shape == Shape::kPair) out.push_back(static_cast<char>(Shape::kPair));
+  if (later_flags != 0) out.push_back(static_cast<char>(later_flags));
+  if (later_flags & kHasClientWrites) PutVersionVector(data.client_writes, &out);
   return out;
 }
 
@@ -212,10 +218,14 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
     state.redis_writes = GetVersionVector(&decoder);
     state.final_redis_counter = decoder.Varint();
     if (!decoder.rest().empty()) {
-      state.shape = static_cast<Shape>(decoder.Byte());
-      if (state.shape != Shape::kPair) return DamagedRecord("state");
+      const uint8_t later_flags = decoder.Byte();
+      if (later_flags == 0 || later_flags > (kIsPair | kHasClientWrites)) return DamagedRecord("state");
+      if (later_flags & kIsPair) state.shape = Shape::kPair;
+      if (later_flags & kHasClientWrites) state.client_writes = GetVersionVector(&decoder);
+      if ((later_flags & kHasClientWrites) && state.client_writes.empty()) return DamagedRecord("state");
+    } else if (state.redis_writes.empty()) {
+      return DamagedRecord("state");
     }
-    if (state.redis_writes.empty() && state.shape == Shape::kCluster) return DamagedRecord("state");
   }
   if (!decoder.Done()) return DamagedRecord("state");
   return state;

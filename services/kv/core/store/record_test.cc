@@ -45,6 +45,7 @@ std::vector<Version> SomeVersions() {
 State SomeState() {
   State state;
   state.clock_limit = 1 << 20;
+  state.client_writes = {{kOriginB, 7}};
   state.incarnation = kOriginA.incarnation;
   state.version_vector = {{kOriginA, 300}, {kOriginB, 0}};
   state.received = {{kOriginB, 7}};
@@ -103,6 +104,7 @@ TEST(RecordTest, RoundTripsIdentityStateMembersAndRequests) {
   EXPECT_EQ(decoded->incarnation, state.incarnation);
   EXPECT_EQ(decoded->version_vector, state.version_vector);
   EXPECT_EQ(decoded->received, state.received);
+  EXPECT_EQ(decoded->client_writes, state.client_writes);
   EXPECT_EQ(decoded->log_start, state.log_start);
   EXPECT_EQ(EncodeDictionary(decoded->dictionary), EncodeDictionary(state.dictionary));
   EXPECT_EQ(decoded->keys, state.keys);

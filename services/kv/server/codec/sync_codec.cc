@@ -374,7 +374,8 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
     v1::Frame& frame = *message.mutable_frame();
     return SyncFrame{frame.versions(), frame.part_bytes(), std::move(*frame.mutable_data())};
   }
-  if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark(), &message.key_gc_watermark()}))
+  if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark(), &message.key_gc_watermark(),
+                  &message.client_writes()}))
     return TooManyOrigins();
   SyncMessage sync;
   sync.clock = FromProto(message.clock());
@@ -403,6 +404,7 @@ absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::str
   if (message.has_full()) sync.full = KeyRange{message.full().start(), message.full().end()};
   sync.gc_watermark = FromProto(message.gc_watermark());
   sync.key_gc_watermark = FromProto(message.key_gc_watermark());
+  sync.client_writes = FromProto(message.client_writes());
   sync.repair_buckets = message.repair_buckets();
   sync.wants_buckets = message.wants_buckets();
   sync.needed_memory_bytes = message.needed_memory_bytes();
@@ -467,6 +469,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   }
   ToProto(sync.gc_watermark, message.mutable_gc_watermark());
   ToProto(sync.key_gc_watermark, message.mutable_key_gc_watermark());
+  ToProto(sync.client_writes, message.mutable_client_writes());
   message.set_repair_buckets(sync.repair_buckets);
   message.set_wants_buckets(sync.wants_buckets);
   message.set_needed_memory_bytes(sync.needed_memory_bytes);

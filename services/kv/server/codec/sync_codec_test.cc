@@ -49,6 +49,7 @@ SyncMessage FullMessage() {
   message.full = KeyRange{"data", "gone0"};
   message.gc_watermark = {{kThird, 9}, {kFirst, 8}};
   message.key_gc_watermark = {{kThird, 4}};
+  message.client_writes = {{kFirst, 7}};
   message.repair_buckets = uint64_t{1} << 63 | 1;
   message.wants_buckets = true;
   message.trace = std::make_shared<const VectorClock>(VectorClock{{{"A", 5}, 2}});
@@ -191,6 +192,7 @@ TEST(SyncCodecTest, RoundTripsASyncMessage) {
   EXPECT_EQ(got->full->end, sent.full->end);
   EXPECT_EQ(got->gc_watermark, sent.gc_watermark);
   EXPECT_EQ(got->key_gc_watermark, sent.key_gc_watermark);
+  EXPECT_EQ(got->client_writes, sent.client_writes);
   EXPECT_EQ(got->repair_buckets, sent.repair_buckets);
   EXPECT_TRUE(got->wants_buckets);
 }
