@@ -45,7 +45,6 @@ std::vector<Version> SomeVersions() {
 State SomeState() {
   State state;
   state.clock_limit = 1 << 20;
-  state.client_writes = {{kOriginB, 7}};
   state.incarnation = kOriginA.incarnation;
   state.version_vector = {{kOriginA, 300}, {kOriginB, 0}};
   state.received = {{kOriginB, 7}};
@@ -97,7 +96,8 @@ TEST(RecordTest, RoundTripsIdentityStateMembersAndRequests) {
   ASSERT_TRUE(identity.ok());
   EXPECT_EQ(std::tie(identity->node_id, identity->cluster), std::make_tuple("A", "c"));
 
-  const State state = SomeState();
+  State state = SomeState();
+  state.client_writes = {{kOriginB, 7}};
   const absl::StatusOr<State> decoded = DecodeState(EncodeState(state));
   ASSERT_TRUE(decoded.ok());
   EXPECT_EQ(decoded->clock_limit, state.clock_limit);
