@@ -11,6 +11,10 @@ bool CarriesWrites(const kv::SyncMessage& message) {
   return message.entries != nullptr && !message.entries->empty();
 }
 
+bool CarriesWrites(const Packet& packet) {
+  return !packet.IsAnswer() && CarriesWrites(std::get<kv::SyncMessage>(packet.body));
+}
+
 // Whether the reservation is nearly used up, so that an answer to a client may repeat a counter.
 bool MayRepeat(const Node& node) {
   constexpr uint64_t kHeadroom = 64;
@@ -92,23 +96,35 @@ void UniqueTimestamps::OnStarted(NodeIndex node) {
 
 void UniqueTimestamps::OnReceived(NodeIndex, const Packet& packet, uint64_t) {
   Counters& counters = latest_[packet.from][packet.clock().origin.incarnation];
-  counters.received = std::max(counters.received, packet.clock().counter);
+  const uint64_t counter = packet.clock().counter;
+  counters.received = std::max(counters.received, counter);
+  if (!facts().plan().IsPair() || !CarriesWrites(packet)) return;
+  counters.issued = std::max(counters.issued, counter);
+  // The sender may have restarted since.
+  const Node& sender = facts().node(packet.from);
+  if (sender.IsUp() && sender.replica().options().boot_id != std::get<kv::SyncMessage>(packet.body).boot_id)
+    counters.before = std::max(counters.before, counter);
 }
 
 void UniqueTimestamps::OnDiskExchanged(NodeIndex node) {
   for (auto& [incarnation, counters] : latest_[node]) counters.issued = counters.received;
 }
 
-void UniqueTimestamps::Issued(NodeIndex node, uint64_t incarnation, uint64_t counter) {
+void UniqueTimestamps::CheckIsNew(NodeIndex node, uint64_t incarnation, uint64_t counter) {
   if (incarnation == 0) return;  // Not decided yet.
   Compared();
-  Counters& counters = latest_[node][incarnation];
+  const Counters& counters = latest_[node][incarnation];
   if (counter <= counters.before) {
     Violated(absl::StrCat("node ", NodeId(node), " issues ", counter,
                           " again; an earlier process of the same incarnation had reached ",
                           counters.before));
   }
-  counters.issued = std::max(counters.issued, counter);
+}
+
+void UniqueTimestamps::Issued(NodeIndex node, uint64_t incarnation, uint64_t counter) {
+  CheckIsNew(node, incarnation, counter);
+  uint64_t& issued = latest_[node][incarnation].issued;
+  issued = std::max(issued, counter);
 }
 
 void UniqueTimestamps::OnCommitted(NodeIndex node, const kv::Output& output) {
@@ -130,8 +146,10 @@ void UniqueTimestamps::OnReleased(NodeIndex node) {
 }
 
 void UniqueTimestamps::OnSent(const Packet& packet) {
-  if (!packet.IsAnswer() && CarriesWrites(std::get<kv::SyncMessage>(packet.body)))
-    Issued(packet.from, packet.clock().origin.incarnation, packet.clock().counter);
+  if (!CarriesWrites(packet)) return;
+  const Timestamp& clock = packet.clock();
+  if (facts().plan().IsPair()) return CheckIsNew(packet.from, clock.origin.incarnation, clock.counter);
+  Issued(packet.from, clock.origin.incarnation, clock.counter);
 }
 
 void UniqueTimestamps::OnReply(NodeIndex node, const Request& request, const Reply& reply) {

@@ -50,7 +50,8 @@ class ClockCondition : public Check {
 };
 
 // I2: no incarnation issues a counter twice. Counters that were lost with a disk and that no other node has
-// received do not count.
+// received do not count. A primary sends its Syncs before it has stored their counters, so at a pair, those
+// count from their receipt.
 class UniqueTimestamps : public Check {
  public:
   UniqueTimestamps(const Facts* facts, Findings* findings)
@@ -64,6 +65,7 @@ class UniqueTimestamps : public Check {
   void OnDiskExchanged(NodeIndex node) override;
 
  private:
+  void CheckIsNew(NodeIndex node, uint64_t incarnation, uint64_t counter);
   void Issued(NodeIndex node, uint64_t incarnation, uint64_t counter);
 
   struct Counters {
