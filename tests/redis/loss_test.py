@@ -4,7 +4,7 @@ import shutil
 
 from tests.redis.resp import is_refusal
 from tests.redis.servers import make_primary, wait_until_in_sync
-from tests.redis.witness_test import WitnessTest, record_at
+from tests.redis.witness_test import WitnessTest, cluster_id_of, record_at
 from tests.support.disk import Disk
 from tests.support.nodes import NOT_SERVED, start, wait_for, wait_until_converged
 
@@ -84,6 +84,33 @@ class NamedStoreTest(LossTest):
         self.b.empty_disk()
         start(self.a, self.b)
         self.assert_after_recovery()
+
+
+class BothDisksTest(LossTest):
+    def lose_both_disks(self):
+        for node in self.a, self.b:
+            node.freeze()
+        for node in self.a, self.b:
+            node.empty_disk()
+        for node in self.a, self.b:
+            node.start()
+
+    def test_the_pair_waits_each_time_until_a_force_or_a_restore(self):
+        # A call to the witness must not time out on a slow machine, because a new pair would then start.
+        a, b, w = self.start_hosts("--failover-timeout", "3s")
+        self.assertEqual(a.call("INCR", "id"), 1)
+        backup, first_id = self.folder() / "backup", cluster_id_of(a)
+        a.cli("snapshot", "save", backup)
+        self.lose_both_disks()
+        self.assert_waits_until_forced(a, b, "both nodes have lost their stores")
+        self.assert_after_recovery(id=None)
+
+        self.lose_both_disks()
+        self.wait_until_refused(a, "both nodes have lost their stores")
+        restore(b, backup)
+        b.start()
+        self.assert_after_recovery(id="1")
+        self.assertEqual(record_at(w, first_id), ["A", "B"])
 
 
 class FullSyncTest(LossTest):

@@ -22,7 +22,8 @@ METRIC = "lamppost_kv_pair_witness"
 
 def record_at(witness, cluster_id=""):
     """Returns the ids of the nodes that the witness names. Without an id, the witness must have one record."""
-    [entry] = witness.post(KV + "Scan", prefix=f"lamppost/witness/{cluster_id}")["entries"]
+    entries = witness.post(KV + "Scan", prefix=f"lamppost/witness/{cluster_id}")["entries"]
+    [entry] = [entry for entry in entries if "/addresses-" not in entry["key"]]
     return [store.partition("/")[0] for store in entry["value"].get("text", "").split()]
 
 
@@ -307,7 +308,7 @@ class OperatorTest(WitnessTest):
         self.assert_shown(a, ["A", "B"], "")
 
     def test_writes_cause_no_calls_to_the_witness(self):
-        """Whatever the clients do, each node reads the record once a second, and the primary rewrites it every 10 s."""
+        """Whatever the clients do, each node reads two keys once a second, and the primary writes one every 10 s."""
         def calls(method):
             return sum(value for name, value in w.metrics().items()
                        if name.startswith("lamppost_requests_total") and f'method="{method}"' in name)
@@ -318,7 +319,7 @@ class OperatorTest(WitnessTest):
         for client in clients * 250:
             self.assertEqual(client.call("SET", "k", "v"), "OK")
         self.assertLessEqual(calls("Put") - puts, (time.monotonic() - began_s) / 10 + 2)
-        self.assertLessEqual(calls("Get") - gets, len(clients) * (time.monotonic() - began_s + 2))
+        self.assertLessEqual(calls("Get") - gets, 2 * len(clients) * (time.monotonic() - began_s + 2))
         self.assertGreater(min(gets, puts), 0)
         self.freeze(w)
         self.assertEqual([client.call("INCR", "counter") for client in clients], [1, 2])
@@ -427,6 +428,32 @@ class SetUpTest(WitnessTest):
         print(f"the longest pause: {counters.longest_pause_s():.2f} s")
         self.assert_nothing_lost(counters, b)
         self.assertEqual((b.witness_status(), b.metric(METRIC)), ({}, 0))
+
+    def test_a_node_waits_for_a_peer_that_has_served_without_the_witness(self):
+        a, b, _ = self.start_hosts()
+        b.witness_url = None
+        restart(b)
+        wait_until_in_sync(a, b)
+        wait_for("B to know that it is in sync", lambda: Node.is_ready(b))
+        a.kill()
+        wait_until_in_sync(b)
+        self.assertEqual(b.call("INCR", "id"), 1)
+        b.kill()
+        a.start()
+        self.assert_stays_refused(a, "has run without the witness")
+        b.witness_url = a.witness_url
+        b.start()
+        self.assert_after_recovery(id="1")
+
+    def test_a_node_without_its_witness_waits_for_a_peer_that_does_not_know_that(self):
+        a, b, _ = self.start_hosts("--failover-wait", "2s")
+        self.let_a_serve_alone_and_die(DataNode.kill)
+        b.witness_url = None
+        b.start()
+        self.assert_stays_refused(b, "may still use a witness")
+        a.start()
+        wait_until_in_sync(a, b)
+        wait_for("B to serve A's write", lambda: b.call("GET", "lock") == b"A")
 
     def test_wrong_options_prevent_the_start(self):
         peer, witness = ["--peers", "127.0.0.1:1"], ["--witness", "127.0.0.1:2"]

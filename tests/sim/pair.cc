@@ -117,6 +117,7 @@ bool Pair::AwaitRecovery() {
 
 void Pair::BeginFault() {
   if (faults_++ == 0) old_disks_ = {nodes_[0]->disk()->Copy(), nodes_[1]->disk()->Copy()};
+  needs_witness_ = false;
   is_alone_ = std::exchange(has_recovered_, false) && !HasRoughNetwork(plan_);
   if (is_alone_) return;
   steady_tenures_ = {};
@@ -162,7 +163,18 @@ bool Pair::ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms) {
   return true;
 }
 
+void Pair::EmptyBothDisks(uint64_t down_ms) {
+  old_disks_ = {};
+  needs_operator_ = false;
+  needs_witness_ = is_alone_;
+  if (is_alone_) ++world_->tally()->other["losses of both named disks"];
+  world_->Note("both nodes get an empty disk");
+  for (const Node* const node : nodes_)
+    world_->ExchangeDisk(node->index(), std::make_unique<Disk>(), world_->random()->Between(1, down_ms));
+}
+
 void Pair::OnStopped(NodeIndex node, Loss loss, size_t) {
+  vouches_[node] = false;
   if (loss == Loss::kPower && (plan_.durability == kv::Durability::kInterval || has_lost_disk_))
     NoteDiskLoss(node);
 }
@@ -203,7 +215,10 @@ void Pair::OnReply(NodeIndex index, const Request& request, const Reply& reply) 
   if (IsDeclined(reply.result()) &&
       (world_->facts()->KeepsAnyOutcome(request.proposal) || IsReplay(reply.result())))
     shown_outcomes_.insert(request.proposal.request_id);
-  if (needs_operator_)
+  if (vouches_[1 - index] && !has_lost_disk_ && reply.written.version.counter != 0)
+    findings_->Violated("vouch",
+                        absl::StrCat(NodeId(index), " acknowledges a write beside its peer's claim"));
+  if (needs_operator_ || needs_witness_)
     findings_->Violated("asks", absl::StrCat(NodeId(index), " serves without the writes of an emptied disk"));
   if (world_->facts()->MayServeAlone(index)) lone_servers_.insert(index);
   shown_claims_ = std::max(shown_claims_, node.state().claims);
@@ -226,6 +241,18 @@ void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
   if (loss != kv::Loss::kNone && loss != kv::Loss::kUnknown && !has_lost_disk_)
     findings_->Violated("asks",
                         absl::StrCat(NodeId(node), " reports a loss, although no disk has lost a write"));
+  CheckVouching(node);
+}
+
+// This holds even after the promises have ended, as while only one node has the witness.
+void Pair::CheckVouching(NodeIndex node) {
+  const std::optional<kv::WitnessStatus>& status = nodes_[node]->failover().status().witness;
+  const bool has_vouched = std::exchange(vouches_[node], status && status->vouches);
+  if (has_vouched || !vouches_[node] || has_lost_disk_) return;
+  findings_->Compared("vouch", 1);
+  if (const Write* const write = world_->facts()->FindAcknowledged(nodes_[node]->committed_writes()))
+    findings_->Violated("vouch", absl::StrCat(NodeId(node), " says that nothing is lost, but lacks ",
+                                              ToString(write->timestamp)));
 }
 
 // A witness that does not answer is no reason.
@@ -250,7 +277,7 @@ void Pair::ActAsOperator() {
 }
 
 void Pair::Force(Node* node, std::function<bool()> is_wanted) {
-  node->Force(std::move(is_wanted), [this] { needs_operator_ = false; });
+  node->Force(std::move(is_wanted), [this] { needs_operator_ = needs_witness_ = false; });
 }
 
 // ---- Clients

@@ -7,7 +7,8 @@
 // | check  | promise                                                                                        |
 // | serves | (7), also with a cut, a slow link, or a slow or full disk: a new client gets a write done      |
 // | steady | (8): neither a node's return nor a fault of the replica disturbs the primary                   |
-// | asks   | the pair waits for an operator after the loss of the only named disk, and never without a loss |
+// | asks   | the pair waits for an operator after the loss of all named disks, and never without a loss     |
+// | vouch  | a node that says that nothing is lost has every acknowledged write, and is the only primary    |
 //
 // The promise to act as one store ends for the rest of the run if the plan has one of the causes in
 // PromiseEnds(). No decision of a node ends it.
@@ -61,6 +62,8 @@ class Pair : public Observer {
   // Gives the node an empty disk, or a copy from the time of the first fault. A run loses one disk at most;
   // returns false for a further one.
   bool ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms);
+  // Gives both nodes an empty disk at once, however many disks the run has lost.
+  void EmptyBothDisks(uint64_t down_ms);
   // The witness can no longer tell that writes are lost.
   void ForgetRecord() { needs_operator_ = false; }
   // Forces each node that asks for it.
@@ -102,6 +105,7 @@ class Pair : public Observer {
   void CheckSteadiness();
   void EndPromises(PromiseEnd why);
   void NoteDiskLoss(NodeIndex node);
+  void CheckVouching(NodeIndex node);
   bool AsksForForce(const Node& node) const;
 
   World* const world_;
@@ -119,6 +123,8 @@ class Pair : public Observer {
   std::array<std::unique_ptr<Disk>, 2> old_disks_;         // Null once a disk is lost.
   bool has_lost_disk_ = false;
   bool needs_operator_ = false;       // The witness can tell that acknowledged writes are lost.
+  bool needs_witness_ = false;        // The same, but only until a fault keeps the witness from answering.
+  std::array<bool, 2> vouches_ = {};  // By node: WitnessStatus::vouches at its latest commit.
   std::set<NodeIndex> lone_servers_;  // Have replied since the last recovery while they could serve alone.
   kv::VersionVector shown_;           // The writes on which replies may have depended.
   std::set<std::string> shown_outcomes_;  // The request ids whose stored outcome a reply has shown.

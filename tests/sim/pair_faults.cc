@@ -524,6 +524,13 @@ bool LoseForGood(World* world, const Strike& strike) {
   return true;
 }
 
+// Both hosts return with empty disks.
+void LoseBothDisks(const Scene& scene) {
+  scene.pair->EmptyBothDisks(scene.for_ms);
+  scene.pair->Hurry(scene.for_ms, 2 * scene.plan.timeout_max_ms);
+  scene.pair->LastsFor(scene.for_ms + scene.plan.timeout_max_ms);
+}
+
 // The nodes take turns, each once both are in sync.
 void RestartWithWitnesses(const Scene& scene, Node* node, std::deque<std::string> urls, uint64_t tries) {
   if (urls.empty() || tries == 0) return;
@@ -542,6 +549,16 @@ void RestartWithWitnesses(const Scene& scene, Node* node, std::deque<std::string
   });
 }
 
+// One node serves alone and fails, and the other one then returns first.
+void FailInTurns(const Scene& scene) {
+  const Node* const first = scene.random->Percent(70) ? scene.other : scene.victim;
+  const uint64_t turn_ms = scene.plan.FailOverMs() + 500;
+  scene.pair->BeginFault();
+  scene.Kill(first, turn_ms + 1);
+  scene.pair->Hurry(turn_ms - 500, 400);
+  scene.After(turn_ms, [=] { scene.Kill(first->peer(), 2 * turn_ms); });
+}
+
 // Replaces the witness, or removes it and adds one. A run does that once at most.
 bool ChangeWitness(World* world, const Strike& strike) {
   if (world->tally()->strikes.contains(strike.fault)) return false;
@@ -551,6 +568,7 @@ bool ChangeWitness(World* world, const Strike& strike) {
   scene.pair->ForgetRecord();
   std::deque<std::string> urls = {"W2", "W2"};
   if (scene.IsVariant(50)) urls.insert(urls.begin(), 2, "");
+  if (scene.IsVariant(30)) scene.After(scene.random->Below(3000), [=] { FailInTurns(scene); });
   RestartWithWitnesses(scene, scene.victim, std::move(urls), /*tries=*/2000);
   return true;
 }
@@ -607,7 +625,8 @@ const std::vector<PairFault>& PairFaults() {
       {"stop-witness", 5, kMild, Always<StopWitness>, kWitness},
       {"cut-witness", 4, kMild, Always<CutWitness>, kWitness},
       {"lose-for-good", 2, kDisks, LoseForGood, kWitness},
-      {"change-witness", 1, kDisks, ChangeWitness, kWitness},
+      {"lose-both", 2, kDisks, Always<LoseBothDisks>, kWitness},
+      {"change-witness", 2, kDisks, ChangeWitness, kWitness},
       {"isolate-host", 8, kCuts, Always<IsolateHost>, kWitness},
       {"flap", 5, kCuts, Always<Flap>, kWitness},
       {"late-claims", 6, kCuts, Always<DelayClaims>, kWitness},

@@ -60,8 +60,8 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (size_t i = 0; i < kRates; ++i) EXPECT_GE(tally.rates[i], 100u) << NameOf(static_cast<Rate>(i));
   for (const std::string& end : PromiseEnds()) EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
   // These checks wait for a rare event. tests/history does not count the comparisons of I9.
-  const std::map<std::string, uint64_t> rare = {{"I9", 0},   {"I13", 30},       {"absent", 100},
-                                                {"asks", 2}, {"readiness", 30}, {"sweep", 30}};
+  const std::map<std::string, uint64_t> rare = {
+      {"I9", 0}, {"I13", 30}, {"absent", 100}, {"asks", 2}, {"readiness", 30}, {"sweep", 30}, {"vouch", 100}};
   for (const std::string& check : CheckNames())
     EXPECT_GE(Count(tally.checked, check), rare.contains(check) ? rare.at(check) : 200) << check;
   EXPECT_GE(Count(tally.checked, "replaced"), 10);
@@ -91,6 +91,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
                                        {"undos that outlast the wait", 1},
                                        {"crashes during an undo", 1},
                                        {"forced nodes", 1},
+                                       {"losses of both named disks", 1},
                                        {"losses of the only named disk", 1}}) {
     EXPECT_GE(Count(tally.other, what), at_least) << what;
   }

@@ -22,18 +22,28 @@ void Witness::Call(NodeIndex from, const std::string& url, kv::WitnessCall call,
   const uint64_t now_ms = scheduler_->now_ms();
   const uint64_t held_ms =
       NamesBoth(call.record.value_or("")) ? std::max(releases_held_until_ms_, now_ms) - now_ms : 0;
-  network_->Throw(
-      from, Network::kWitness, 1000 * held_ms, [=, this, token = call.record ? write_token_ : nullptr] {
-        network_->Throw(Network::kWitness, from, 0,
+  network_->Throw(from, Network::kWitness, 1000 * held_ms,
+                  [=, this, token = call.record || call.registers ? write_token_ : nullptr] {
+                    network_->Throw(
+                        Network::kWitness, from, 0,
                         [on_answer, answer = Serve(from, call, &stores_[url])] { on_answer(answer); });
-      });
+                  });
 }
 
 kv::WitnessAnswer Witness::Serve(NodeIndex from, const kv::WitnessCall& call, Store* store) {
   if (scheduler_->now_ms() < down_until_ms_) return {call.id, absl::UnavailableError("does not answer")};
   if (store->incarnation == 0) store->incarnation = ++incarnations_;
+  const std::set<std::string> addresses(call.addresses.begin(), call.addresses.end());
+  if (call.registers) {
+    const bool is_new = store->registered.insert(addresses).second;
+    return {call.id, is_new ? absl::OkStatus() : absl::AbortedError("the addresses are registered")};
+  }
   Record& record = store->records[call.cluster_id];
-  if (!call.record) return {call.id, absl::OkStatus(), store->incarnation, record.version, record.text};
+  if (!call.record) {
+    const auto is_registered =
+        addresses.empty() ? std::nullopt : std::make_optional(store->registered.contains(addresses));
+    return {call.id, absl::OkStatus(), store->incarnation, record.version, record.text, is_registered};
+  }
   if (call.if_version != record.version) return {call.id, absl::AbortedError("the record has changed")};
   if (!call.record->empty()) observer_->OnClaim(from, /*is_granted=*/!NamesBoth(*call.record));
   if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && record.version && record.text == *call.record)

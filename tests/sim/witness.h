@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "services/kv/core/failover/witness.h"
@@ -48,7 +49,8 @@ class Witness {
   struct Store {
     uint64_t incarnation = 0;  // 0: it takes a new one with its next call.
     uint64_t counter = 0;
-    std::map<uint64_t, Record> records;  // By cluster id.
+    std::map<uint64_t, Record> records;          // By cluster id.
+    std::set<std::set<std::string>> registered;  // The addresses of each pair.
     std::string latest;
   };
 

@@ -651,14 +651,18 @@ absl::Status ExplainMissingSurvivor(const std::string& node_id, const absl::Stat
                    "); name the surviving node, not the lost one, and give its address as --node"));
 }
 
-// Looks among the entries of --node first, and then asks for the members. A lost peer in --node must not use
-// up the time of the command.
+// Looks among the nodes that `health` asks first, and then asks for the members. A lost peer in --node must
+// not use up the time of the command.
 absl::StatusOr<Survivor> FindSurvivor(Context* context, const std::string& node_id) {
-  const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+  const std::vector<NodeStatus> nodes = QueryForVerdict(context);
   context->RestartDeadline();
-  for (size_t i = 0; i < nodes.size(); ++i) {
-    if (nodes[i].result.ok() && nodes[i].result.response.node_id() == node_id)
-      return Survivor{{node_id, context->arguments().nodes[i]}, nodes[i].result.response};
+  std::vector<Address> addresses = context->arguments().nodes;
+  const std::vector<Address>& peers = context->arguments().peers_of_host;
+  addresses.insert(addresses.end(), peers.begin(), peers.end());
+  for (const NodeStatus& node : nodes) {
+    if (!node.result.ok() || node.result.response.node_id() != node_id) continue;
+    return Survivor{{node_id, *std::ranges::find(addresses, node.address, &Address::HostPort)},
+                    node.result.response};
   }
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
   if (!directory.ok()) return ExplainMissingSurvivor(node_id, directory.status());
@@ -680,9 +684,8 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
     const StatusResult result = ProbeNode(context, *address);
     const std::string& node_id = result.response.node_id();
     if (!IsAnswerOfPeer(result, survivor, peer)) continue;
-    const std::string& to_force = result.response.pair().loss().node_to_force();
-    if (survivor.pair().has_loss() && to_force == survivor.node_id()) continue;
-    if (to_force == node_id) {
+    if (MayForceBeside(survivor, result.response)) continue;
+    if (result.response.pair().loss().node_to_force() == node_id) {
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
                        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id,
                                     " has the data that is left; force that node"));
@@ -698,10 +701,20 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
 
 std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   const std::string node_id = Printable(survivor.node_id());
+  std::string contents;
+  if (survivor.keys() == 0) {
+    contents = absl::StrCat(node_id, " has no keys, so it would serve an empty database.\n");
+  } else if (survivor.state() == kv::v1::NODE_STATE_FILLING) {
+    contents =
+        absl::StrCat(node_id,
+                     " has not finished its copy, so it would serve only a part of the data, and parts of "
+                     "transactions. A backup may be the better choice; see 'lamppost restore'.\n");
+  }
   if (survivor.pair().loss().node_to_force() == survivor.node_id()) {
     return absl::StrCat(
         "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.pair().loss().description()),
-        ".\nAfterwards, raise the counters from which your application takes its ids. If the lost store "
+        ".\n", contents,
+        "Afterwards, raise the counters from which your application takes its ids. If the lost store "
         "turns up later, do not start a node with it; 'lamppost rescue' finds the writes that only it "
         "has, but merges them only until a client writes.\n");
   }
@@ -709,8 +722,7 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
       "Forcing ", node_id,
       " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
       "given twice.\n");
-  if (survivor.keys() == 0)
-    absl::StrAppend(&warning, node_id, " has no keys, so it would serve an empty database.\n");
+  warning += contents;
   const auto& named = survivor.pair().witness().named();
   if (named.size() == 1 && named[0] != survivor.node_id()) {
     const std::string peer_id = Printable(named[0]);

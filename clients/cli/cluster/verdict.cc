@@ -133,12 +133,25 @@ std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
   return absl::StrCat("the witness has let ", witness.named(0), " serve alone");
 }
 
-// A witness lets a node serve alone only if the node has all acknowledged writes. A force overrides the
-// witness, and damage can destroy writes that no other node has.
+// A witness lets a node serve alone only if the node has all acknowledged writes. But it does not know the
+// writes of an earlier pair, and damage can destroy writes that no other node has.
 bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
-  return primary != nullptr && primary->pair().in_sync_size() == 1 &&
-         !primary->pair().witness().url().empty() && !primary->pair().witness().forced() &&
-         primary->damage().empty() && primary->set_aside().empty();
+  return primary != nullptr && primary->pair().witness().vouches() &&
+         !primary->pair().witness().knows_earlier_pair() && primary->damage().empty() &&
+         primary->set_aside().empty();
+}
+
+// Whether `lamppost hand-over --force` would accept this node.
+bool MayForce(const ClusterPicture& cluster, const std::string& name) {
+  const kv::v1::StatusResponse* const survivor = cluster.AnswerOf(name);
+  if (survivor == nullptr) return cluster.Runs(name);
+  return absl::c_all_of(cluster.answers(), [&](const kv::v1::StatusResponse* other) {
+    return other->node_id() == name || MayForceBeside(*survivor, *other);
+  });
+}
+
+std::string ForceCommand(const std::string& name) {
+  return absl::StrCat("'lamppost hand-over --force ", name, "'");
 }
 
 // The secrets that the hosts trust, as far as the answers show them.
@@ -277,8 +290,16 @@ class FindingSearch {
 
   void FindLoss(const kv::v1::StatusResponse& status) {
     if (!status.pair().has_loss()) return;
-    Add(section::kLoss,
-        {status.pair().loss().description(), "Try to get the old data back before you force a node."});
+    const kv::v1::PendingLoss& loss = status.pair().loss();
+    if (MayForce(cluster_, loss.node_to_force())) {
+      Add(section::kLoss,
+          {loss.description(),
+           "Try to get the old data back, from a disk or a backup, before you force a node."});
+    } else if (cluster_.Runs(loss.node_to_force())) {
+      Add(section::kLoss, {loss.description(), "Connect the nodes again before you force one of them."});
+    } else {
+      Add(section::kDown, {loss.description(), absl::StrCat("Start ", loss.node_to_force(), " again.")});
+    }
   }
 
   // The nodes then reject each other, and the advice for that would mislead.
@@ -541,6 +562,13 @@ class FindingSearch {
            id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
            absl::StrCat("Check its disk, and run 'lamppost rescue ", status.set_aside(0), "' at its host."));
     }
+    if (status.pair().witness().knows_earlier_pair()) {
+      warn(
+          section::kLoss,
+          "the nodes have begun empty while the witness did not answer, and lack the data of an earlier pair "
+          "at their addresses",
+          absl::StrCat("If you need that data, restore a backup. This warning ends when ", id, " restarts."));
+    }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
       warn(section::kFullDisk,
            absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
@@ -604,9 +632,9 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
   if (serving.empty()) {
     for (const kv::v1::StatusResponse* status : cluster.answers()) {
       if (!status->pair().has_loss()) continue;
-      return absl::StrCat(WithVerb(waiting, "waits", "wait"),
-                          " for what is missing, or for 'lamppost hand-over --force ",
-                          status->pair().loss().node_to_force(), "'");
+      const std::string& survivor = status->pair().loss().node_to_force();
+      return absl::StrCat(WithVerb(waiting, "waits", "wait"), " for what is missing",
+                          MayForce(cluster, survivor) ? ", or for " + ForceCommand(survivor) : "");
     }
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
     return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);
@@ -697,6 +725,20 @@ bool ServesAlone(const kv::v1::StatusResponse& status) {
   return serves && !status.is_witness() && absl::c_none_of(status.peers(), could_take_over);
 }
 
+// A node begins to report a loss only when it refuses its clients, so its peer may be later. While the two
+// reach each other, the survivor checks the force itself.
+bool MayForceBeside(const kv::v1::StatusResponse& survivor, const kv::v1::StatusResponse& peer) {
+  const auto names_survivor = [&](const kv::v1::StatusResponse& status) {
+    return status.pair().loss().node_to_force() == survivor.node_id();
+  };
+  const bool is_reached = absl::c_any_of(survivor.peers(), [&](const kv::v1::PeerStatus& each) {
+    return each.node_id() == peer.node_id() && each.health() != kv::v1::HEALTH_UNREACHABLE;
+  });
+  if (peer.pair().primary() == peer.node_id()) return false;
+  return is_reached ? names_survivor(survivor) || names_survivor(peer)
+                    : names_survivor(survivor) && names_survivor(peer);
+}
+
 std::string BackupTime(const kv::v1::BackupStatus& backup) {
   return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(backup.saved().seconds()),
                           absl::UTCTimeZone());
@@ -720,14 +762,15 @@ std::string FormatSentence(const Verdict& verdict, Colour colour) {
 std::string NextStep(const Verdict& verdict) {
   if (verdict.findings.empty()) return "";
   const std::string& advice = verdict.findings.front().advice;
-  const bool awaits_peer =
-      verdict.serving.empty() && !verdict.waiting.empty() &&
-      (absl::StrContains(advice, section::kDown) || absl::StrContains(advice, section::kCut));
-  return Printable(awaits_peer
-                       ? WithSection("Connect the nodes again. If one is gone for good, force the other.",
-                                     section::kNoService)
-                       : advice) +
-         "\n";
+  const bool is_peer_down = absl::StrContains(advice, section::kDown);
+  const bool awaits_peer = verdict.serving.empty() && !verdict.waiting.empty() &&
+                           (is_peer_down || absl::StrContains(advice, section::kCut));
+  if (!awaits_peer) return Printable(advice) + "\n";
+  const std::string step = is_peer_down && verdict.waiting.size() == 1
+                               ? absl::StrCat("Bring the other node back. Only if it is gone for good, run ",
+                                              ForceCommand(verdict.waiting.front()), ".")
+                               : "Connect the nodes again. If one is gone for good, force the other.";
+  return Printable(WithSection(step, section::kNoService)) + "\n";
 }
 
 std::string FormatVerdict(const Verdict& verdict, Colour colour) {

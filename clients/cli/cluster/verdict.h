@@ -51,6 +51,10 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
 // Whether clients would lose their service with this node, because no peer could take over from it.
 bool ServesAlone(const kv::v1::StatusResponse& status);
 
+// Whether `survivor` may be forced although its peer answers: the two wait after a loss, and `survivor` is
+// the node to force.
+bool MayForceBeside(const kv::v1::StatusResponse& survivor, const kv::v1::StatusResponse& peer);
+
 // Returns when the newest backup was saved, such as "2027-01-31 23:59 UTC".
 std::string BackupTime(const kv::v1::BackupStatus& backup);
 

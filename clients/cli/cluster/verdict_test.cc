@@ -193,7 +193,8 @@ TEST_F(VerdictTest, TheNextStepDependsOnWhetherTheRemainingNodeServes) {
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", Pair("primary: 'A' in_sync: 'A'"), kLost)})),
               ::testing::EndsWith("troubleshooting.md#a-node-is-down.\n"));
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""), kLost)})),
-              ::testing::EndsWith("troubleshooting.md#no-node-serves.\n"));
+              ::testing::EndsWith(
+                  "run 'lamppost hand-over --force A'. See docs/pair/troubleshooting.md#no-node-serves.\n"));
   const std::string forced = Pair("primary: 'A' in_sync: 'A' witness { answers: true forced: true }");
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", forced, kLost)})),
               ::testing::EndsWith("troubleshooting.md#a-node-is-gone-for-good.\n"));
@@ -204,7 +205,10 @@ TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
     return Sentence({Answer('A', "B", Pair("primary: 'A' in_sync: 'A' " + witness), kLost)});
   };
   const std::string start = "Served, but not safe: B is down or cut off; A serves";
-  EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' }"), start + ", and nothing is lost.");
+  EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' vouches: true }"),
+            start + ", and nothing is lost.");
+  EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' named: 'B' }"), start + ".");
+  EXPECT_EQ(alone("witness { url: 'w' answers: true vouches: true knows_earlier_pair: true }"), start + ".");
   EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' forced: true }"), start + ".");
   EXPECT_EQ(alone(""), start + ".");
 }
@@ -215,6 +219,28 @@ TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
   EXPECT_EQ(Sentence({Answer('A', "B", waiting), Answer('B', "A", waiting)}),
             "Not served: A has lost its store; A and B wait for what is missing, or for "
             "'lamppost hand-over --force B'.");
+}
+
+TEST_F(VerdictTest, NamesOnlyAForceThatTheCommandAccepts) {
+  using ::testing::HasSubstr;
+  const std::string joining = "state: NODE_STATE_JOINING";
+  const std::string waiting =
+      joining + Pair("loss { description: 'A has lost its store' node_to_force: 'B' }");
+  const auto advice = [](const std::vector<NodeStatus>& nodes) {
+    const Verdict verdict = JudgeCluster(nodes);
+    return verdict.sentence + NextStep(verdict);
+  };
+  // A has only just started, or still follows B.
+  for (const char* const of_a : {"", "primary: 'B'"})
+    EXPECT_THAT(advice({Answer('A', "B", joining + Pair(of_a)), Answer('B', "A", waiting)}),
+                HasSubstr("--force B"));
+  EXPECT_THAT(advice({Answer('A', "B", waiting, kLost), Answer('B', "A", waiting, kLost)}),
+              HasSubstr("--force B"));
+  // Behind the cut, A may be the old store, and about to get a claim.
+  EXPECT_THAT(advice({Answer('A', "B", joining + Pair(""), kLost), Answer('B', "A", waiting, kLost)}),
+              ::testing::Not(HasSubstr("--force")));
+  EXPECT_THAT(advice({Answer('A', "B", waiting, kLost)}),
+              ::testing::AllOf(HasSubstr("--force A"), ::testing::Not(HasSubstr("--force B"))));
 }
 
 TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {

@@ -129,6 +129,8 @@ void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
   for (const std::string& node_id : status.named) witness->add_named(node_id);
   witness->set_forced(status.is_forced);
   witness->set_problem(status.problem);
+  witness->set_vouches(status.vouches);
+  witness->set_knows_earlier_pair(status.knows_earlier_pair);
 }
 
 void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {

@@ -90,13 +90,13 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
 }
 
 std::vector<std::string> CheckNames() {
-  return {"I1",         "I2",      "I3",           "I4",       "I5",      "I6",       "I7",       "I8",
-          "I9",         "I10",     "I11",          "I12",      "I13",     "I14",      "I15",      "I16",
-          "I17",        "fences",  "replicas",     "watch",    "expiry",  "members",  "counters", "model",
-          "conditions", "hybrid",  "readiness",    "elements", "batches", "outputs",  "oracle",   "stable",
-          "floors",     "causes",  "linearizable", "durable",  "whole",   "complete", "undo",     "sweep",
-          "once",       "evicts",  "repair",       "share",    "serves",  "steady",   "asks",     "absent",
-          "versions",   "sessions"};
+  return {"I1",         "I2",       "I3",           "I4",       "I5",      "I6",       "I7",       "I8",
+          "I9",         "I10",      "I11",          "I12",      "I13",     "I14",      "I15",      "I16",
+          "I17",        "fences",   "replicas",     "watch",    "expiry",  "members",  "counters", "model",
+          "conditions", "hybrid",   "readiness",    "elements", "batches", "outputs",  "oracle",   "stable",
+          "floors",     "causes",   "linearizable", "durable",  "whole",   "complete", "undo",     "sweep",
+          "once",       "evicts",   "repair",       "share",    "serves",  "steady",   "asks",     "absent",
+          "versions",   "sessions", "vouch"};
 }
 
 }  // namespace lamppost::sim

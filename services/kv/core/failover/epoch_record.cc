@@ -6,7 +6,18 @@
 namespace lamppost::kv {
 namespace {
 
-enum EpochFlag : uint64_t { kForced = 1, kNewStore = 2, kLacksWritesOfPeer = 4, kLacksRestOfSync = 8 };
+enum EpochFlag : uint64_t {
+  kForced = 1,
+  kNewStore = 2,
+  kLacksWritesOfPeer = 4,
+  kLacksRestOfSync = 8,
+  kLacksBothStores = 64,
+  kBlankStore = 128,
+  kHasClaimedLast = 256,
+  kYieldsToPeer = 512,
+  kHasAbandonedCopy = 1024,
+  kHasOwnAddress = 2048,
+};
 
 uint64_t FlagsOf(const EpochRecord& record) {
   uint64_t flags = 0;
@@ -14,6 +25,12 @@ uint64_t FlagsOf(const EpochRecord& record) {
   if (record.is_store_new) flags |= kNewStore;
   if (record.loss == Loss::kWritesOfPeer) flags |= kLacksWritesOfPeer;
   if (record.loss == Loss::kRestOfSync) flags |= kLacksRestOfSync;
+  if (record.loss == Loss::kBothStores) flags |= kLacksBothStores;
+  if (record.is_store_blank) flags |= kBlankStore;
+  if (record.has_claimed_last) flags |= kHasClaimedLast;
+  if (record.yields_to_peer) flags |= kYieldsToPeer;
+  if (record.has_abandoned_copy) flags |= kHasAbandonedCopy;
+  if (!record.own_address.empty()) flags |= kHasOwnAddress;
   return flags;
 }
 
@@ -22,6 +39,11 @@ void SetFlags(uint64_t flags, EpochRecord* record) {
   record->is_store_new = (flags & kNewStore) != 0;
   if ((flags & kLacksWritesOfPeer) != 0) record->loss = Loss::kWritesOfPeer;
   if ((flags & kLacksRestOfSync) != 0) record->loss = Loss::kRestOfSync;
+  if ((flags & kLacksBothStores) != 0) record->loss = Loss::kBothStores;
+  record->is_store_blank = (flags & kBlankStore) != 0;
+  record->has_claimed_last = (flags & kHasClaimedLast) != 0;
+  record->yields_to_peer = (flags & kYieldsToPeer) != 0;
+  record->has_abandoned_copy = (flags & kHasAbandonedCopy) != 0;
 }
 
 }  // namespace
@@ -41,6 +63,7 @@ std::string EncodeEpochRecord(const EpochRecord& record) {
   PutVarint(record.primary_timeout_ms, &out);
   PutOrigin(record.writer, &out);
   PutVersionVector(record.accepted_parts, &out);
+  if (!record.own_address.empty()) PutString(record.own_address, &out);
   return out;
 }
 
@@ -58,10 +81,12 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.witness_url = std::string(decoder.StringView());
   record.store = decoder.Varint();
   record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
-  SetFlags(decoder.Varint(), &record);
+  const uint64_t flags = decoder.Varint();
+  SetFlags(flags, &record);
   record.primary_timeout_ms = decoder.Varint();
   record.writer = decoder.GetOrigin();
   record.accepted_parts = GetVersionVector(&decoder);
+  if ((flags & kHasOwnAddress) != 0) record.own_address = std::string(decoder.StringView());
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

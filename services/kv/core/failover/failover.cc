@@ -54,12 +54,16 @@ Failover::Failover(const FailoverOptions& options, Replica* replica, EpochRecord
     record_.writer.node_id = replica->options().node_id;
     // A store replaces a damaged one only after the peer has vouched that it has all acknowledged writes.
     record_.is_store_new = !replica->options().replaces_store;
+    // A restored store has a final id from the start, even if its snapshot has no keys.
+    record_.is_store_blank =
+        record_.is_store_new && !replica->cluster_id().is_final && replica->data_state().keys == 0;
     record_.accepted_parts = replica->UnfinishedParts();
   }
   state_.epoch = record_.epoch;
   state_.fence = record_.fence;
   state_.claims = record_.claims;
   state_.is_store_new = record_.is_store_new;
+  state_.is_store_blank = record_.is_store_blank;
   // The previous process may have given a lease just before it ended, unless it had no primary but itself.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replica->options().node_id;
@@ -72,6 +76,9 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   if (!record.ok()) return record.status();
   std::unique_ptr<Failover> failover(new Failover(options, replica, *std::move(record)));
   failover->record_.is_forced &= !witness_url.empty();
+  failover->record_.yields_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
+  if (failover->record_.has_abandoned_copy) replica->KeepPartOfFirstCopy();
+  replica->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
   replica->SetFence(ReplicaFenceOf(failover->state_));
   replica->SetAuthority(failover->authority());
@@ -132,8 +139,10 @@ absl::Status Failover::HandOver(const std::string& node_id) {
 }
 
 absl::Status Failover::Force() {
-  const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy();
-  const bool has_loss = pending_loss_ != Loss::kNone;
+  // The latest heartbeat may be from an earlier process than the one that has just begun to answer.
+  const bool is_peer_arriving = detector_.peer() == nullptr && detector_.IsPeerArriving();
+  const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy() || is_peer_arriving;
+  const bool has_loss = pending_loss_ != Loss::kNone && !is_peer_arriving;
   if (is_peer_live && !(has_loss && IsNodeToForce(replica_->me(), state_, detector_.latest()))) {
     const std::string& node_id = detector_.latest().sender.node_id;
     return MakeError(
@@ -143,7 +152,12 @@ absl::Status Failover::Force() {
                               : " still answers; wait until both are in sync, or stop that node for good"));
   }
   const bool is_receiving = is_peer_live && replica_->members().CanCompletePartiallySynced();
-  const absl::Status status = CheckReady(is_receiving ? Readiness::kFilling : replica_->readiness());
+  const auto is_answering = [this](const Peer& peer) { return replica_->members().IsAnswering(peer); };
+  abandons_copy_ = replica_->readiness() == Readiness::kFilling && !replica_->IsUndoing() && !is_peer_live &&
+                   absl::c_none_of(replica_->peers(), is_answering);
+  const absl::Status status = abandons_copy_
+                                  ? absl::OkStatus()
+                                  : CheckReady(is_receiving ? Readiness::kFilling : replica_->readiness());
   // Without a witness, a force lasts only until the next claim.
   record_.is_forced |= status.ok() && (witness_ || !has_claim_);
   return status;
@@ -158,6 +172,13 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   // timeout would never be replaced, but the replica would close its connections each time.
   detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
   state_.service_level = service_level;
+  if (std::exchange(abandons_copy_, false)) {
+    report_.Log("goes on with only a part of the data, because an operator has forced it during its copy",
+                Severity::kWarning);
+    replica_->AbandonCopy();
+    record_.has_abandoned_copy = true;
+  }
+  NoteAddresses();
   UpdateLoss();
   if (replica_->IsIncarnationDecided()) Decide();
   UpdateInSync();
@@ -165,7 +186,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   PursueClaim();
   UpdateInSync();
   AcceptOrphanedParts();
-  if (MayServe() || HasInSyncPeer()) state_.is_store_new = false;
+  LeaveNewStore();
   ConfigureReplica();
   replica_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
@@ -213,6 +234,27 @@ void Failover::ConfigureReplica() {
     replica_->SetFollowerState(
         i, primary() == nullptr ? FollowerState::kOut : primary()->in_sync_set.StateOf(peers[i].origin()));
   }
+}
+
+// Only the peer knows the address at which it reaches this node.
+void Failover::NoteAddresses() {
+  if (!witness_) return;
+  if (const std::string& own = detector_.latest().receiver_address; !own.empty()) record_.own_address = own;
+  const std::optional<PeerIndex> peer = detector_.OnlyPeer();
+  if (peer && !record_.own_address.empty())
+    witness_->set_addresses({record_.own_address, replica_->peers()[*peer].address()});
+}
+
+// Suppose that two blank stores wait, and that the operator gives one node a backup or its old store. The
+// other node must then take the cluster id of that data. So it keeps its own one provisional while it waits.
+void Failover::LeaveNewStore() {
+  if (MayServe() || HasInSyncPeer()) {
+    has_begun_blank_ |= primary() != nullptr && state_.is_store_blank &&
+                        detector_.latest().state.is_store_blank && !record_.is_forced;
+    state_.is_store_new = state_.is_store_blank = false;
+  }
+  const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
+  replica_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
 
 // Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
@@ -372,9 +414,11 @@ void Failover::StepAs(Primary* primary) {
     is_admitted_ = false;
     return BecomeWaiting("its store has taken a new name");
   }
-  if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) {
+  // The witness usually answers within a moment. Once the primary refuses its clients, its replica must too.
+  if (pending_loss_ != Loss::kNone &&
+      (pending_loss_ != Loss::kUnknown || route_.kind == Route::Kind::kRefuse)) {
     is_admitted_ = false;
-    return BecomeWaiting("acknowledged writes have gone with a lost store");
+    return BecomeWaiting("acknowledged writes may have gone with a lost store");
   }
   using enum InSyncSet::Rejoin;
   const bool needs_replica = !MayServe() && route_.kind != Route::Kind::kExecute;
@@ -481,6 +525,7 @@ void Failover::ContinueResignation(Primary* primary) {
 void Failover::PursueClaim() {
   const bool had_claim = has_claim_;
   if (HasInSyncPeer()) record_.is_forced = false;
+  CompareWitnesses();
   if (witness_) {
     AskWitness(ChooseAim());
   } else {
@@ -490,13 +535,33 @@ void Failover::PursueClaim() {
   if (has_claim_ && !had_claim) ServeAlone();
   if (!has_claim_ && had_claim) ConfirmWrites();
   if (MayServe()) record_.writer = state_.leader;
+  if (HasInSyncPeer() || state_.role == Role::kReplica) record_.has_claimed_last = false;
+  record_.has_claimed_last |= has_claim_;
+}
+
+// Suppose that A has a witness, and B has none. The record then misses the claims of B's timer, and that
+// timer ignores the claims of A. So one of the two *yields*: it begins no claim.
+//
+// | node | yields from                                         | until                                   |
+// | A    | the first heartbeat without a witness               | it is in sync with a peer that has one  |
+// | B    | its start without its witness, or while it is new   | it is in sync, or A has none either     |
+//
+// Once B is in sync, A has stored B's news, and has ended its claim. So at least one of them always yields.
+void Failover::CompareWitnesses() {
+  bool& yields = record_.yields_to_peer;
+  if (const Heartbeat& peer = detector_.latest(); peer.boot_id != 0) {
+    const bool is_mixed = witness_.has_value() == peer.state.witness.url.empty();
+    yields = witness_ ? is_mixed || (yields && !HasInSyncPeer())
+                      : is_mixed && (yields || state_.is_store_new) && !HasInSyncPeer();
+  }
+  if (record_.is_forced || (!witness_ && replica_->member_count() == 1)) yields = false;
 }
 
 // The first row that applies decides:
 //
 // | the node                                      | it                                              |
 // | is the primary, and its peer is in sync       | releases                                        |
-// | gives a lease                                 | watches                                         |
+// | gives a lease, or yields and has no claim     | watches                                         |
 // | is the primary                                | claims, unless its peer is about to get in sync |
 // | was deaf, or knows of a loss                  | watches                                         |
 // | stops or lacks data, or its peer is only busy | watches                                         |
@@ -510,7 +575,7 @@ Failover::Aim Failover::ChooseAim() const {
   const auto claim_unless = [](bool waits) { return waits ? Aim::kWatch : Aim::kClaim; };
   const uint64_t now_ms = detector_.running_ms();
   if (primary() != nullptr && HasInSyncPeer()) return Aim::kRelease;
-  if (state_.GivesLease(replica_->me())) return Aim::kWatch;
+  if (state_.GivesLease(replica_->me()) || (record_.yields_to_peer && !has_claim_)) return Aim::kWatch;
   if (primary() != nullptr) {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
@@ -707,7 +772,7 @@ bool Failover::KnowsAllRequests(uint64_t now_ms) const {
 // long steps, so it does not use the running time.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || pending_loss_ != Loss::kNone || AwaitsFirstSync()) &&
+  return (witness_ || record_.yields_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync()) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 
@@ -716,7 +781,7 @@ bool Failover::MustRefuse() const {
 void Failover::UpdateRoute() {
   const Contact* const peer = detector_.peer();
   const bool follows = state_.role == Role::kReplica;
-  if (follows || MayServe()) served_ms_ = detector_.running_ms();
+  if ((follows && pending_loss_ == Loss::kNone) || MayServe()) served_ms_ = detector_.running_ms();
   undo_began_ms_ =
       replica_->IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_)) : std::nullopt;
   const bool refuses = MustRefuse();
@@ -744,7 +809,8 @@ void Failover::UpdateReport() {
   const bool has_primary = is_serving || state_.role == Role::kReplica;
   const bool refuses = route_.kind == Route::Kind::kRefuse;
   const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
-                               MayStand() && !detector_.WasDeaf() && !AwaitsFirstSync();
+                               MayStand() && !detector_.WasDeaf() && !AwaitsFirstSync() &&
+                               !record_.yields_to_peer;
   report_.Update({.state = state_,
                   .witness = witness_ ? &*witness_ : nullptr,
                   .has_primary = has_primary,
@@ -753,7 +819,9 @@ void Failover::UpdateReport() {
                   .has_whole_transactions = !refuses || HasWholeTransactions(),
                   .refuses = refuses,
                   .loss = pending_loss_,
-                  .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0});
+                  .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,
+                  .yields_to_peer = record_.yields_to_peer,
+                  .has_begun_blank = has_begun_blank_});
 }
 
 void Failover::WriteTo(Output* output) {
@@ -762,6 +830,7 @@ void Failover::WriteTo(Output* output) {
   record_.claims = state_.claims;
   record_.epoch = state_.epoch;
   record_.is_store_new = state_.is_store_new;
+  record_.is_store_blank = state_.is_store_blank;
   record_.witness_url = state_.witness.url;
   record_.store = state_.witness.store;
   record_.durability = replica_->options().durability;
@@ -797,7 +866,8 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
             .state = state_,
             .version_vector = replica_->confirmable(),
             .partial_writes = replica_->PartiallySyncedOf(replica_->peers()[*index].node_id()),
-            .accepted_parts = record_.accepted_parts}};
+            .accepted_parts = record_.accepted_parts,
+            .receiver_address = replica_->peers()[*index].address()}};
   AddEcho(&sent_->heartbeat);
   return sent_;
 }

@@ -86,6 +86,13 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   const uint64_t now_ms = detector_.running_ms();
   const std::string previous = std::move(status_.witness->problem);
   situation.witness->FillStatus(situation.has_in_sync_peer, &*status_.witness);
+  status_.witness->vouches &= !situation.yields_to_peer;
+  if (situation.has_begun_blank && situation.witness->has_found_earlier_pair() &&
+      !std::exchange(status_.witness->knows_earlier_pair, true)) {
+    Log("has begun empty while the witness did not answer, but the witness knows an earlier pair at these "
+        "addresses; if you need the data of that pair, restore a backup",
+        Severity::kWarning);
+  }
   const std::string& problem = status_.witness->problem;
   if (problem != previous) problem_since_ms_ = now_ms;
   if (problem == logged_problem_ || (!problem.empty() && now_ms - problem_since_ms_ < options_.timeout_ms))
@@ -104,9 +111,11 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
   const std::string& self = replica_.options().node_id;
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   const std::string peer = index ? replica_.peers()[*index].node_id() : "the other node";
+  const bool are_both_lost = situation.loss == Loss::kBothStores;
+  const bool seems_survivor = are_both_lost ? self < peer : !situation.state.is_store_new;
   const bool is_survivor =
       !index ||
-      (detector_.latest().boot_id == 0 ? !situation.state.is_store_new
+      (detector_.latest().boot_id == 0 ? seems_survivor
                                        : IsNodeToForce(replica_.me(), situation.state, detector_.latest()));
   const std::string& survivor = is_survivor ? self : peer;
   const std::string& lost = is_survivor ? peer : self;
@@ -114,6 +123,9 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
   if (situation.loss == Loss::kUnknown) {
     description = absl::StrCat(lost, " has a new store, and the witness has not confirmed that ", survivor,
                                " has all writes of the old one");
+  } else if (are_both_lost) {
+    description =
+        "both nodes have lost their stores: they are empty, but the witness knows a pair at their addresses";
   } else if (are_both_new) {
     description = "both nodes have lost their stores, and the new ones lack acknowledged writes";
   } else if (situation.loss == Loss::kWritesOfPeer) {
@@ -123,7 +135,7 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
     description = absl::StrCat(lost, " has lost its store while ", survivor, " was copying from it, so ",
                                survivor, " has a mix of old and new data, and parts of transactions");
   }
-  if (!is_survivor && detector_.peer() == nullptr)
+  if (!is_survivor && !are_both_lost && detector_.peer() == nullptr)
     absl::StrAppend(&description, "; start ", survivor, ", which has the data that is left");
   return LossStatus{std::move(description), survivor};
 }
@@ -135,14 +147,24 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
            "run 'lamppost restore --join' at its host";
   }
   if (status_.loss) {
-    return absl::StrCat(
-        "may not serve clients: ", status_.loss->description, "; bring ",
-        situation.loss == Loss::kUnknown ? "the witness back with its disk" : "that store back",
-        ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force, "'");
+    const char* const remedy = situation.loss == Loss::kUnknown      ? "bring the witness back with its disk"
+                               : situation.loss == Loss::kBothStores ? "restore a backup"
+                                                                     : "bring that store back";
+    return absl::StrCat("may not serve clients: ", status_.loss->description, "; ", remedy,
+                        ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force,
+                        "'");
   }
-  if (situation.witness == nullptr && !situation.state.is_store_new) return WhyClientsWait();
-  std::string why = situation.witness == nullptr ? "this node has an empty or restored store"
-                                                 : situation.witness->WhyNoClaim();
+  std::string why;
+  if (situation.yields_to_peer) {
+    why = situation.witness == nullptr ? "that node may still use a witness, and may have served alone"
+                                       : "that node has run without the witness, and may have served alone";
+  } else if (situation.witness != nullptr) {
+    why = situation.witness->WhyNoClaim();
+  } else if (situation.state.is_store_new) {
+    why = "this node has an empty or restored store";
+  } else {
+    return WhyClientsWait();
+  }
   if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
   if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
   if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";

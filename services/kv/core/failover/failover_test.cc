@@ -289,6 +289,9 @@ TEST_F(FailoverTest, NodeThatGetsReadyWaitsForTheHeartbeatOfAReturningPeer) {
 
 TEST_F(FailoverTest, ForceEndsTheWaitForThePeer) {
   Step(std::nullopt);
+  EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE") << "B answers, and its heartbeat may be on its way";
+  cluster_.Crash(kB, testing::Notice::kAtOnce);
+  Step(std::nullopt);
   ASSERT_TRUE(a_->Force().ok());
   EXPECT_LE(MsUntilPrimary(), kTimes.refusal_delay_ms());
 }
@@ -318,6 +321,17 @@ class LostStoreTest : public FailoverTest {
         {std::move(key), action::Put{{Value::Kind::kText, std::string(10'000, 'x')}}});
     cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
   }
+  // The same, but B has also collected a tombstone, so A needs a full Sync.
+  void LetBGiveUpA() {
+    LetBWriteAlone();
+    Proposal deletion;
+    deletion.operations.push_back({"first", action::Delete()});
+    cluster_.Run(kB, [&](Replica* replica) {
+      replica->SetDiskShort(true);
+      replica->Propose(deletion);
+    });
+    Replicate(20'000);
+  }
   // Starts A, and replicates until it has the first part of B's writes.
   void BeginSync() {
     ASSERT_TRUE(cluster_.Start(kA).ok());
@@ -340,6 +354,25 @@ class LostStoreTest : public FailoverTest {
     cluster_.ExchangeDisk(kB, std::make_unique<MemoryStorage>());
     ASSERT_TRUE(cluster_.Start(kB).ok());
     Replicate(5000);
+  }
+
+  // B still answers at first.
+  void ExpectForceToEndTheCopy() {
+    ASSERT_TRUE(cluster_.replica(kA).IsFilling());
+    EXPECT_EQ(ErrorReason(a_->Force()), "FILLING");
+    cluster_.Crash(kB, testing::Notice::kAtOnce);
+    cluster_.wire().clear();
+    Step(std::nullopt, ServiceLevel::kUnready);
+    ASSERT_TRUE(a_->Force().ok());
+    MsUntilPrimary();
+    EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
+    EXPECT_EQ(cluster_.replica(kA).readiness(), Readiness::kReady);
+
+    a_.reset();
+    cluster_.Crash(kA, testing::Notice::kAtOnce);
+    ASSERT_TRUE(cluster_.Start(kA).ok());
+    Open();
+    EXPECT_FALSE(cluster_.replica(kA).IsFilling()) << "the force outlasts a restart";
   }
 
   void ExpectWaitUntilForced(absl::string_view description) {
@@ -370,15 +403,21 @@ TEST_F(LostStoreTest, PairWaitsAfterAPartOfACatchUp) {
   ExpectWaitUntilForced("while A was copying");
 }
 
-TEST_F(LostStoreTest, PairWaitsAfterAPartOfAFullSync) {
+TEST_F(LostStoreTest, ForceEndsAFirstCopyWhoseSourceIsGone) {
   LetBWriteAlone();
-  Proposal deletion;
-  deletion.operations.push_back({"first", action::Delete()});
-  cluster_.Run(kB, [&](Replica* replica) {
-    replica->SetDiskShort(true);
-    replica->Propose(deletion);
-  });
-  Replicate(20'000);
+  cluster_.ExchangeDisk(kA, std::make_unique<MemoryStorage>());
+  BeginSync();
+  ExpectForceToEndTheCopy();
+}
+
+TEST_F(LostStoreTest, ForceEndsAFullSyncWhoseSourceIsGone) {
+  LetBGiveUpA();
+  BeginSync();
+  ExpectForceToEndTheCopy();
+}
+
+TEST_F(LostStoreTest, PairWaitsAfterAPartOfAFullSync) {
+  LetBGiveUpA();
   BeginSync();
   ASSERT_TRUE(cluster_.replica(kA).IsFilling());
   EmptyDiskOfB();

@@ -34,11 +34,19 @@ bool WasDropped(const LossEvidence& evidence) {
          absl::c_none_of(epoch.in_sync, is_self);
 }
 
-// A witness gets its record once the pair is in sync. So none is missing for a new store, or for a single
-// node that has restarted to get a peer and a witness. The first epoch of a primary has its fence as number.
-bool MayHaveHadRecord(const ElectionState& state) {
-  const bool has_had_replica = state.role == Role::kPrimary && state.epoch.number > state.fence;
-  return !state.is_store_new && (state.epoch.in_sync.size() > 1 || has_had_replica);
+// Whether an earlier store of the peer may have got a claim after it was last in sync with this one. That is
+// not so if this node has claimed since, as a single node has before it gets a peer and a witness.
+bool MayPeerHaveClaimed(const LossEvidence& evidence) {
+  return !evidence.state.is_store_new && !evidence.record.has_claimed_last;
+}
+
+// Returns the loss from an earlier step or process, if this node still has to report it.
+Loss StoredLoss(const LossEvidence& evidence, bool are_both_blank) {
+  const Loss stored = evidence.record.loss;
+  if (stored == Loss::kBothStores) return are_both_blank ? stored : Loss::kNone;
+  const bool is_loss_of_peer =
+      evidence.state.loss == Loss::kNone && evidence.detector.latest().state.loss != Loss::kNone;
+  return is_loss_of_peer ? Loss::kNone : stored;
 }
 
 }  // namespace
@@ -46,11 +54,13 @@ bool MayHaveHadRecord(const ElectionState& state) {
 // The first row that applies decides:
 //
 // | the node                                          | lacks                                     |
-// | has stored a loss that its peer does not report   | the same                                  |
+// | has stored a loss that its peer does not report   | the same, unless a restore has ended it   |
 // | is not in sync, and has orphaned parts            | the rest of that Sync                     |
+// | has seen its peer run without the witness         | the writes of the peer's earlier store    |
 // | has not read the record since the peer's start    | an unknown amount; but see below          |
 // | finds its id in the record, and is not new itself | nothing, even if its store has a new name |
 // | finds any other names in the record               | the writes of the peer's earlier store    |
+// | is blank like its peer, but they are registered   | the writes of both earlier stores         |
 // | has no record, and knows that it was dropped      | the same                                  |
 // | has a witness that has lost the record            | an unknown amount                         |
 // | otherwise                                         | nothing                                   |
@@ -58,29 +68,32 @@ bool MayHaveHadRecord(const ElectionState& state) {
 // Two new stores are usually a new pair, so they do not wait for a witness that fails to answer.
 Loss FindLossBesideNewStore(const LossEvidence& evidence) {
   const ElectionState& state = evidence.state;
-  const bool is_loss_of_peer =
-      state.loss == Loss::kNone && evidence.detector.latest().state.loss != Loss::kNone;
-  if (evidence.record.loss != Loss::kNone && !is_loss_of_peer) return evidence.record.loss;
+  const bool are_both_blank = state.is_store_blank && evidence.detector.latest().state.is_store_blank;
+  if (const Loss stored = StoredLoss(evidence, are_both_blank); stored != Loss::kNone) return stored;
   if (!state.is_in_sync && HasOrphanedParts(evidence)) return Loss::kRestOfSync;
   if (const Witness* const witness = evidence.witness) {
+    if (evidence.record.yields_to_peer && MayPeerHaveClaimed(evidence)) return Loss::kWritesOfPeer;
     const std::optional<std::vector<std::string>> named = witness->NamedSinceStartOfPeer();
     if (!named && !(state.is_store_new && witness->has_failed())) return Loss::kUnknown;
     if (named && !named->empty()) {
       const bool is_named = absl::c_linear_search(*named, evidence.replica.options().node_id);
       return is_named && !state.is_store_new ? Loss::kNone : Loss::kWritesOfPeer;
     }
+    if (named && are_both_blank && witness->is_registered()) return Loss::kBothStores;
   }
   if (WasDropped(evidence)) return Loss::kWritesOfPeer;
-  return evidence.witness != nullptr && MayHaveHadRecord(state) ? Loss::kUnknown : Loss::kNone;
+  return evidence.witness != nullptr && MayPeerHaveClaimed(evidence) ? Loss::kUnknown : Loss::kNone;
 }
 
-// The node that has found the loss has the data that is left. A new store can only have a copy of it.
+// The node that has found the loss has the data that is left. A new store can only have a copy of it. Two
+// blank stores find their loss one after the other, and the answer must not change in between.
 bool IsNodeToForce(const Origin& self, const ElectionState& own, const Heartbeat& peer) {
+  const bool has_lower_id = self.node_id < peer.sender.node_id;
+  if (own.loss == Loss::kBothStores || peer.state.loss == Loss::kBothStores) return has_lower_id;
   const auto rank = [](const ElectionState& state) {
     return std::make_tuple(state.loss != Loss::kNone, !state.is_store_new);
   };
-  return rank(own) > rank(peer.state) ||
-         (rank(own) == rank(peer.state) && self.node_id < peer.sender.node_id);
+  return rank(own) > rank(peer.state) || (rank(own) == rank(peer.state) && has_lower_id);
 }
 
 }  // namespace lamppost::kv

@@ -3,7 +3,8 @@
 //
 // A store is *new* until it has served or has been in sync. Two stores that are not new have all acknowledged
 // writes between them, because a store gets in sync only while no loss is pending. So the question arises
-// only beside a new store, which has taken the place of a lost one.
+// only beside a new store, which has taken the place of a lost one. A new store is *blank* unless it began
+// with data. If both are blank, only the witness can tell whether they are the first ones at their addresses.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_LOSS_H_

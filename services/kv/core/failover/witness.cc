@@ -37,8 +37,7 @@ Witness::Witness(const FailoverOptions* options, const Replica* replica, const F
       is_forced_(is_forced) {}
 
 void Witness::Receive(WitnessAnswer answer) {
-  const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
-  if (is_calling && answer.id == call_id_) answer_ = std::move(answer);
+  if (IsCalling() && answer.id == call_id_) answer_ = std::move(answer);
 }
 
 void Witness::GiveUp() {
@@ -55,17 +54,18 @@ std::string Witness::Step(Aim aim) {
   }
   has_claim_ |= aim_ == Aim::kClaim && is_forced_;
   if (const std::optional<WitnessAnswer> answer = std::exchange(answer_, std::nullopt)) {
-    if (answer->status.ok()) {
-      phase_ == Phase::kReading ? OnRead(*answer) : OnWritten();
-    } else {
+    if (!answer->status.ok()) {
       absl::IsAborted(answer->status) ? Pause() : Fail(answer->status.message());
+    } else if (phase_ == Phase::kRegistering) {
+      Call(Phase::kReading, {});
+    } else {
+      phase_ == Phase::kReading ? OnRead(*answer) : OnWritten();
     }
   }
   is_write_failing_ |=
       phase_ == Phase::kWriting && detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
   if (detector_.running_ms() >= due_ms_) {
-    const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
-    if (is_calling) Fail("does not answer");
+    if (IsCalling()) Fail("does not answer");
     Call(Phase::kReading, {});
   }
   return phase_ == Phase::kAwaitingEcho ? ReleaseAfterEcho() : "";
@@ -73,9 +73,12 @@ std::string Witness::Step(Aim aim) {
 
 void Witness::Call(Phase phase, WitnessCall call) {
   phase_ = phase;
-  due_ms_ = detector_.running_ms() + (call.record ? options_.witness_write_ms() : options_.witness_call_ms());
+  due_ms_ = detector_.running_ms() +
+            (phase == Phase::kReading ? options_.witness_call_ms() : options_.witness_write_ms());
   call.id = ++call_id_;
   call.cluster_id = replica_.cluster_id().value;
+  call.addresses = addresses_;
+  call.registers = phase == Phase::kRegistering;
   call_ = std::move(call);
   call_boot_id_ = detector_.latest().boot_id;
   answer_.reset();
@@ -96,7 +99,7 @@ void Witness::Pause() {
 }
 
 void Witness::Fail(absl::string_view error) {
-  is_write_failing_ |= phase_ == Phase::kWriting;
+  is_write_failing_ |= phase_ == Phase::kWriting || phase_ == Phase::kRegistering;
   error_ = std::string(error);
   own_.incarnation = 0;
   stores_.clear();
@@ -113,14 +116,18 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   read_node_ids_.clear();
   for (const std::string& store : stores_) read_node_ids_.push_back(NodeIdOf(store));
   read_boot_id_ = call_boot_id_;
+  is_registered_ = answer.is_registered;
+  has_found_earlier_pair_ |= is_registered() && !version_;
   read_ms_ = detector_.now_ms();
   Pause();
   if (has_claim_) {
     if (stores_.empty() || (is_forced_ && stores_ != std::vector{store_})) Write({store_});
+    if (!IsCalling() && MustRegister()) Call(Phase::kRegistering, {});
   } else if (aim_ == Aim::kClaim) {
     if (Names(store_)) Write({store_});
   } else if (aim_ == Aim::kRelease && peer() != nullptr) {
-    if (NamesBoth(*peer()) && !is_write_failing_ && detector_.running_ms() < write_ms_ + kRewriteMs) return;
+    const bool is_due = is_write_failing_ || detector_.running_ms() >= write_ms_ + kRewriteMs;
+    if (NamesBoth(*peer()) && !is_due && !MustRegister()) return;
     phase_ = Phase::kAwaitingEcho;
     due_ms_ = detector_.running_ms() + kWatchMs;
   }
@@ -142,6 +149,10 @@ std::string Witness::ReleaseAfterEcho() {
   const ElectionState& other = replica->state();
   const bool follows = other.role == Role::kReplica && other.leader == replica_.me() && other.is_in_sync;
   if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
+  if (MustRegister()) {
+    Call(Phase::kRegistering, {});
+    return "";
+  }
   Write({store_, StoreNameOf(*replica)});
   if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
   return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
@@ -232,6 +243,7 @@ void Witness::FillStatus(bool are_both_in_sync, WitnessStatus* status) const {
     if (!IsOtherStore(store)) status->named.push_back(NodeIdOf(store));
   }
   status->is_forced = is_forced_;
+  status->vouches = has_claim_ && !is_forced_;
   status->problem = WhyUnprotected(are_both_in_sync);
 }
 

@@ -1,16 +1,19 @@
 // The rules of the witness, one at a time. Node A is real; the test speaks for B and for the witness.
 #include "services/kv/core/failover/witness.h"
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/failover/failover.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
@@ -37,6 +40,15 @@ class WitnessTest : public testing::ReplicaTest {
     call_.reset();
     Pass(300, std::nullopt);
     EXPECT_TRUE(cluster_.replica(0).IsIncarnationDecided());
+  }
+
+  // Takes effect with the next Restart.
+  void ChangeStoredState(const std::function<void(EpochRecord*)>& change) {
+    EpochRecord record = ReadEpochRecord(cluster_.disk(0)).value();
+    change(&record);
+    WriteBatch batch;
+    batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(record));
+    cluster_.Tamper(0, batch);
   }
 
   // Runs A every 100 ms. B sends heartbeats with this state, and always has A's fence and writes.
@@ -73,7 +85,8 @@ class WitnessTest : public testing::ReplicaTest {
             .lease_ms = echoed_ms,
             .timeout_ms = timeout_of_b_ms_,
             .state = state,
-            .version_vector = cluster_.replica(1).version_vector()};
+            .version_vector = cluster_.replica(1).version_vector(),
+            .receiver_address = "a:8000"};
   }
 
   ElectionState StateOfB(Role role, const Origin& leader) const {
@@ -83,7 +96,7 @@ class WitnessTest : public testing::ReplicaTest {
     state.service_level = ServiceLevel::kNormal;
     state.is_in_sync = role != Role::kWaiting;
     state.witness = {kUrl, 0xB1, kIncarnation};
-    state.is_store_new = false;
+    state.is_store_new = state.is_store_blank = false;
     state.loss = Loss::kNone;
     return state;
   }
@@ -108,16 +121,18 @@ class WitnessTest : public testing::ReplicaTest {
   // Waits for A's next read, and answers it. Returns the write that follows, if any.
   std::optional<WitnessCall> Show(const std::optional<std::string>& record,
                                   const std::optional<ElectionState>& of_b = std::nullopt) {
-    for (int round = 0; round < 100 && (!call_ || call_->record); ++round) Pass(100, of_b);
+    for (int round = 0; round < 100 && (!call_ || IsWriting()); ++round) Pass(100, of_b);
     if (!call_) return ADD_FAILURE() << "A does not read the record", std::nullopt;
     ++version_.counter;
     a_->Receive(WitnessAnswer{std::exchange(call_, std::nullopt)->id, absl::OkStatus(), kIncarnation,
-                              record ? std::make_optional(version_) : std::nullopt, record.value_or("")});
+                              record ? std::make_optional(version_) : std::nullopt, record.value_or(""),
+                              is_registered_});
     Pass(100, of_b);
     return TakeWrite();
   }
+  bool IsWriting() const { return call_ && (call_->record || call_->registers); }
   std::optional<WitnessCall> TakeWrite() {
-    return call_ && call_->record ? std::exchange(call_, std::nullopt) : std::nullopt;
+    return IsWriting() ? std::exchange(call_, std::nullopt) : std::nullopt;
   }
   void Accept(const std::optional<WitnessCall>& write,
               const std::optional<ElectionState>& of_b = std::nullopt) {
@@ -138,6 +153,7 @@ class WitnessTest : public testing::ReplicaTest {
   std::unique_ptr<Failover> a_;
   std::optional<WitnessCall> call_;  // The latest one, until the test takes it.
   Timestamp version_ = {0, {"W", kIncarnation}};
+  std::optional<bool> is_registered_;  // What the reads find.
   std::optional<uint64_t> echoed_ms_;  // Unset: B echoes A's latest heartbeat.
   uint64_t timeout_of_b_ms_ = FailoverOptions().timeout_ms;
 };
@@ -258,6 +274,45 @@ TEST_F(WitnessTest, AbsentRecordIsCreatedNamingNobodyAndReadAgain) {
   EXPECT_FALSE(call_->record);
 }
 
+TEST_F(WitnessTest, PairRegistersItsAddressesBeforeItIsProtected) {
+  ElectA();
+  is_registered_ = false;
+  Show("", ReplicaB());
+  Pass(200, ReplicaB());
+  const std::optional<WitnessCall> write = TakeWrite();
+  ASSERT_TRUE(write && write->registers);
+  EXPECT_EQ(write->addresses, (std::vector<std::string>{"a:8000", cluster_.replica(0).peers()[0].address()}));
+  Accept(write, ReplicaB());
+  EXPECT_NE(Problem(), "");
+  is_registered_ = true;
+  Show("", ReplicaB());
+  Pass(200, ReplicaB());
+  EXPECT_EQ(TakeWrite().value_or(WitnessCall()).record, Both());
+}
+
+// The nodes may have got another secret, or the peer another address.
+TEST_F(WitnessTest, NodeThatServesAloneRegistersAgainEvenAfterARestart) {
+  Pass(300, PrimaryB());
+  Restart();
+  Pass(2700, std::nullopt);
+  is_registered_ = false;
+  const std::optional<WitnessCall> claim = Show(Both());
+  EXPECT_EQ(claim.value_or(WitnessCall()).record, OnlyA()) << "a claim does not wait for it";
+  Accept(claim);
+  const std::optional<WitnessCall> write = Show(OnlyA());
+  ASSERT_TRUE(write && write->registers);
+  EXPECT_EQ(write->addresses.at(0), "a:8000");
+}
+
+TEST_F(WitnessTest, WitnessVouchesOnlyForANodeWithItsClaim) {
+  ElectA();
+  Pass(2200, std::nullopt);
+  ASSERT_EQ(a_->status().primary, "A");
+  EXPECT_FALSE(a_->status().witness->vouches);
+  Accept(Show(Both()));
+  EXPECT_TRUE(a_->status().witness->vouches);
+}
+
 TEST_F(WitnessTest, NodeWithAClaimWritesItToANewDiskOfTheWitness) {
   Pass(2700, std::nullopt);
   Accept(Show(OnlyA()));
@@ -324,6 +379,65 @@ TEST_F(WitnessTest, NodeWithoutAWitnessSaysThatItsPeerHasOne) {
   Pass(300, PrimaryB());
   ASSERT_TRUE(a_->status().witness);
   EXPECT_TRUE(absl::StartsWith(Problem(), "B has the witness")) << Problem();
+}
+
+TEST_F(WitnessTest, NodeYieldsToAPeerWithoutAWitnessUntilItIsInSyncWithOneThatHasIt) {
+  ElectionState of_b = PrimaryB();
+  of_b.witness = {};
+  Pass(300, of_b);
+  Restart();
+  Pass(5000, std::nullopt);
+  EXPECT_FALSE(Show(Both())) << "the timer of B may have let it serve alone";
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "without the witness")) << a_->status().detail;
+
+  Pass(100, StateOfB(Role::kWaiting, {}));
+  Pass(5000, std::nullopt);
+  EXPECT_FALSE(Show(Both())) << "B has its witness again, but A still lacks its writes";
+
+  Pass(300, PrimaryB());
+  Pass(2700, std::nullopt);
+  EXPECT_TRUE(Show(Both()));
+}
+
+TEST_F(WitnessTest, ClaimOutlastsTheReturnOfAPeerWithoutAWitness) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  ElectionState of_b = StateOfB(Role::kWaiting, {});
+  of_b.witness = {};
+  Pass(500, of_b);
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, NodeThatHasLostItsWitnessYieldsUntilItIsInSync) {
+  Pass(300, PrimaryB());
+  for (int start = 0; start < 2; ++start) {
+    Restart("");
+    Pass(8000, std::nullopt);
+    EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse) << "B may serve with the claim of its witness";
+  }
+  Pass(300, PrimaryB());
+  Pass(2700, std::nullopt);
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, NodeThatHasLostItsWitnessDoesNotYieldToAPeerWithoutOne) {
+  Restart("");
+  ElectionState of_b = StateOfB(Role::kWaiting, {});
+  of_b.witness = {};
+  Pass(100, of_b);
+  Pass(8000, std::nullopt);
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, ForceEndsTheYieldingAlsoAfterARestart) {
+  Restart("");
+  Pass(3000, std::nullopt);
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(100, std::nullopt);
+  EXPECT_TRUE(Replies());
+  Restart("");
+  Pass(2700, std::nullopt);
+  EXPECT_TRUE(Replies());
 }
 
 TEST_F(WitnessTest, NobodyReleasesWhileTheNodesReachDifferentWitnesses) {
@@ -497,7 +611,40 @@ TEST_F(NewPeerTest, PrimaryThatHasLostItsReplicaTakesNoNewOneWithoutARecord) {
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
 }
 
+TEST_F(NewPeerTest, RestartOfThatPrimaryDoesNotEndItsDoubt) {
+  ElectA();
+  Pass(2500, std::nullopt);
+  Restart();
+  RestartB();
+  Pass(4000, NewB());
+  ShowTwice("", NewB());
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+}
+
+TEST_F(NewPeerTest, PrimaryThatRefusesStepsDownSoThatBothNodesNameTheForce) {
+  ElectA();
+  Pass(6000, std::nullopt);
+  RestartB();
+  Pass(300, NewB(Role::kReplica, cluster_.replica(0).me()));
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(2200, NewB());
+  EXPECT_TRUE(Replies());
+  EXPECT_FALSE(a_->status().witness->vouches);
+}
+
+TEST_F(NewPeerTest, RecordSaysNothingAboutALostStoreThatRanWithoutTheWitness) {
+  ElectionState of_b = PrimaryB();
+  of_b.witness = {};
+  Pass(300, of_b);
+  RestartB();
+  ShowTwice(Both(), NewB());
+  EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer);
+}
+
 TEST_F(NewPeerTest, SingleNodeGetsAPeerAndAWitnessAtOnce) {
+  ChangeStoredState([](EpochRecord* record) { record->witness_url.clear(); });
   Restart("");
   Pass(3500, std::nullopt);
   ASSERT_TRUE(Replies());
@@ -528,6 +675,73 @@ TEST_F(NewPeerTest, TwoNewStoresWaitForAnOperatorIfThePairHasARecord) {
   Pass(300, NewB());
   ShowTwice("A/0000000000000001", NewB());
   EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer);
+}
+
+class BlankStoresTest : public NewPeerTest {
+ protected:
+  BlankStoresTest() {
+    ChangeStoredState([](EpochRecord* record) { record->is_store_blank = true; });
+    Restart();
+    is_registered_ = true;
+  }
+  ElectionState BlankB(Role role = Role::kWaiting, const Origin& leader = {}) const {
+    ElectionState state = NewB(role, leader);
+    state.is_store_blank = true;
+    return state;
+  }
+  void FindNoRecord(const ElectionState& of_b) {
+    Pass(100, of_b);
+    for (int read = 0; read < 2; ++read) Show(std::nullopt, of_b);
+    Pass(100, of_b);
+  }
+};
+
+TEST_F(BlankStoresTest, NewPairStartsByItself) {
+  is_registered_ = false;
+  FindNoRecord(BlankB());
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
+}
+
+TEST_F(BlankStoresTest, PairAtRegisteredAddressesWaitsUntilItIsForced) {
+  FindNoRecord(BlankB());
+  Restart();
+  Pass(8000, BlankB());
+  EXPECT_EQ(a_->state().loss, Loss::kBothStores) << "neither a restart nor a silent witness ends the wait";
+  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(200, BlankB());
+  EXPECT_TRUE(Replies());
+  FindNoRecord(BlankB());
+  EXPECT_TRUE(Replies());
+  EXPECT_FALSE(a_->status().witness->knows_earlier_pair);
+}
+
+TEST_F(BlankStoresTest, NodeToForceDoesNotDependOnWhichOneReachesTheWitness) {
+  ElectionState of_b = BlankB();
+  of_b.loss = Loss::kBothStores;
+  Pass(8000, of_b);
+  EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
+}
+
+TEST_F(BlankStoresTest, RestoreAtThePeerEndsTheWait) {
+  FindNoRecord(BlankB());
+  ASSERT_EQ(a_->state().loss, Loss::kBothStores);
+  RestartB();
+  FindNoRecord(NewB());
+  EXPECT_EQ(a_->state().role, Role::kCandidate);
+}
+
+TEST_F(BlankStoresTest, PairThatHasServedOnlyWarnsWhenTheWitnessReturns) {
+  const Origin a = cluster_.replica(0).me();
+  Pass(6000, BlankB());
+  Pass(300, BlankB(Role::kVoter, a));
+  Pass(900, BlankB(Role::kReplica, a));
+  Pass(100, ReplicaB());
+  ASSERT_TRUE(Replies());
+  FindNoRecord(ReplicaB());
+  EXPECT_TRUE(Replies());
+  EXPECT_TRUE(a_->status().witness->knows_earlier_pair);
 }
 
 TEST_F(WitnessTest, ForceOverwritesTheRecordAndLastsUntilAPeerIsInSync) {

@@ -196,6 +196,11 @@ void DataSet::SetFilling(bool filling) {
                        : "has a copy of the data of its peers");
 }
 
+void DataSet::AbandonCopy() {
+  state_.filling = false;
+  CapGcWatermarks();
+}
+
 VersionVector DataSet::PartiallySynced() const {
   VersionVector partial;
   for (const auto& [origin, counter] : state_.received) {

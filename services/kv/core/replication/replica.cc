@@ -810,7 +810,7 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.incoming.At(me())));
   if (ImpliesMembership(answer.refusal)) {
     node_.AdoptClusterId(answer.cluster_id);
-    if (!cluster_id().is_final && members_.AllShare(cluster_id()))
+    if (!cluster_id().is_final && !holds_cluster_id_ && members_.AllShare(cluster_id()))
       node_.AdoptClusterId(ClusterId::FromFinal(cluster_id().value));
     const bool needs_incarnation = node_.AcceptedByPeer();
     if (needs_incarnation) StartNewIncarnation("another process had its node id");
@@ -1129,9 +1129,15 @@ uint64_t Replica::NextTimeoutMs() const {
 bool Replica::IsFilling() const {
   if (IsUndoing()) return true;
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
-  if (data_.HasPartiallySynced() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
+  const bool has_part_of_first_copy = data_.HasPartiallySynced() && !data_.HasCountersOfOthers();
+  if (has_part_of_first_copy && !keeps_part_of_first_copy_ && member_count() > 1) return true;
   return (data_.state().filling && member_count() > 1) ||
          (data_.IsBehindGcWatermark() && members_.OthersMayKnowMore());
+}
+
+void Replica::AbandonCopy() {
+  KeepPartOfFirstCopy();
+  data_.AbandonCopy();
 }
 
 Readiness Replica::readiness() const {

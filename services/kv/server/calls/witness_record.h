@@ -11,7 +11,7 @@
 
 namespace lamppost::kv {
 
-// The id of the cluster follows, as in ClusterId::ToHex.
+// The id of the cluster follows, as in ClusterId::ToHex, or the rest of a RegistrationKey (witness_link.h).
 inline constexpr absl::string_view kWitnessKeyPrefix = "lamppost/witness/";
 
 // Whether the value is a short text that is fit for the log and for INFO.

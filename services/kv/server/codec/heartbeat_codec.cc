@@ -35,8 +35,11 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
   if (message.timeout_ms() > FailoverOptions::kTimeoutMaxMs) return "timeout";
   if (message.fence() == 0 || message.fence() > kNumberMax) return "fence";
   if (message.claims() > kClaimsMax) return "number of claims";
-  const std::string& url = message.witness_url();
-  if (url.size() > kUrlBytesMax || !std::ranges::all_of(url, absl::ascii_isgraph)) return "witness";
+  const auto is_url = [](const std::string& url) {
+    return url.size() <= kUrlBytesMax && std::ranges::all_of(url, absl::ascii_isgraph);
+  };
+  if (!is_url(message.witness_url())) return "witness";
+  if (!is_url(message.receiver_address())) return "address";
   if (!v1::FailoverRole_IsValid(message.role())) return "role";
   if (!v1::ServiceLevel_IsValid(message.service_level())) return "service level";
   if (!v1::StoreLoss_IsValid(message.loss())) return "loss";
@@ -66,6 +69,7 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_cluster(heartbeat.cluster);
   message->set_cluster_id(heartbeat.cluster_id);
   message->set_busy(heartbeat.is_busy);
+  message->set_receiver_address(heartbeat.receiver_address);
   message->set_boot_id(heartbeat.boot_id);
   message->set_sequence(heartbeat.sequence);
   message->set_sent_ms(heartbeat.sent_ms);
@@ -92,6 +96,7 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_store(state.witness.store);
   message->set_witness_incarnation(state.witness.incarnation);
   message->set_new_store(state.is_store_new);
+  message->set_blank_store(state.is_store_blank);
   message->set_loss(static_cast<v1::StoreLoss>(state.loss));
 }
 
@@ -103,6 +108,7 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   heartbeat.cluster = message.cluster();
   heartbeat.cluster_id = message.cluster_id();
   heartbeat.is_busy = message.busy();
+  heartbeat.receiver_address = message.receiver_address();
   heartbeat.boot_id = message.boot_id();
   heartbeat.sequence = message.sequence();
   heartbeat.sent_ms = message.sent_ms();
@@ -127,6 +133,7 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   state.claims = message.claims();
   state.witness = {message.witness_url(), message.store(), message.witness_incarnation()};
   state.is_store_new = message.new_store();
+  state.is_store_blank = message.blank_store();
   state.loss = static_cast<Loss>(message.loss());
   return heartbeat;
 }

@@ -33,11 +33,13 @@ Heartbeat SampleHeartbeat() {
                     "C",
                     {"http://w:8000", 14, 15},
                     true,
-                    Loss::kRestOfSync},
+                    true,
+                    Loss::kBothStores},
           .version_vector = {{a, 11}, {b, 12}},
           .partial_writes = {{a, 17}},
           .accepted_parts = {{b, 18}},
-          .is_busy = true};
+          .is_busy = true,
+          .receiver_address = "http://a:8000"};
 }
 
 TEST(HeartbeatCodecTest, KeepsEveryField) {
@@ -56,6 +58,7 @@ TEST(HeartbeatCodecTest, KeepsEveryField) {
   EXPECT_EQ(got->timeout_ms, 3000u);
   EXPECT_EQ(got->cluster_id, 16u);
   EXPECT_TRUE(got->is_busy);
+  EXPECT_EQ(got->receiver_address, sent.receiver_address);
   EXPECT_TRUE(got->state == sent.state);
   EXPECT_TRUE(got->version_vector == sent.version_vector);
   EXPECT_TRUE(got->partial_writes == sent.partial_writes);
@@ -84,6 +87,7 @@ TEST(HeartbeatCodecTest, RejectsImpossibleFields) {
       [](Message* m) { m->set_epoch(UINT64_MAX); },
       [](Message* m) { m->set_claims(UINT64_MAX); },
       [](Message* m) { m->set_witness_url("\n"); },
+      [](Message* m) { m->set_receiver_address("\n"); },
       [](Message* m) { m->set_role(static_cast<v1::FailoverRole>(7)); },
       [](Message* m) { m->set_service_level(static_cast<v1::ServiceLevel>(4)); },
       [](Message* m) { m->clear_leader(); },

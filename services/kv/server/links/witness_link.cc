@@ -1,5 +1,7 @@
 #include "services/kv/server/links/witness_link.h"
 
+#include <openssl/sha.h>
+
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -9,6 +11,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
@@ -103,6 +106,23 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
   return status.incarnation() == 0 ? Unfit("is still starting") : absl::OkStatus();
 }
 
+// The key reveals nothing of the secret, because every client gets the authority's public key.
+std::string RegistrationKey(const std::string& cluster, const std::vector<std::string>& addresses,
+                            absl::string_view authority) {
+  constexpr size_t kHashBytes = 16;
+  std::vector<std::string> places;
+  for (const std::string& text : addresses) {
+    const absl::StatusOr<Address> address = ParseAddress(text);
+    places.push_back(absl::AsciiStrToLower(address.ok() ? address->HostPort() : text));
+  }
+  std::ranges::sort(places);
+  const std::string pair = absl::StrCat(cluster, "\n", absl::StrJoin(places, " "), "\n", authority);
+  std::string hash(SHA256_DIGEST_LENGTH, '\0');
+  SHA256(reinterpret_cast<const unsigned char*>(pair.data()), pair.size(),
+         reinterpret_cast<unsigned char*>(hash.data()));
+  return absl::StrCat(kWitnessKeyPrefix, "addresses-", absl::BytesToHexString(hash.substr(0, kHashBytes)));
+}
+
 const char* CauseOfUnavailability(absl::string_view grpc_message) {
   const std::string message = absl::AsciiStrToLower(grpc_message);
   const auto says = [&](absl::string_view words) { return absl::StrContains(message, words); };
@@ -120,16 +140,25 @@ class WitnessLink::Call {
     self_ = std::move(self);
     link_->streams_.Add();
     const std::string key = absl::StrCat(kWitnessKeyPrefix, ClusterId{call.cluster_id}.ToHex());
-    is_write_ = call.record.has_value();
-    running_ = is_write_ ? 1 : 2;
+    const std::vector<std::string>& authorities = link_->authority_keys_;
+    const std::string registration_key =
+        RegistrationKey(caller_.cluster, call.addresses, authorities.empty() ? "" : authorities.front());
+    is_write_ = call.record || call.registers;
+    has_addresses_ = !call.addresses.empty();
+    running_ = is_write_ ? 1 : has_addresses_ ? 3 : 2;
     if (!is_write_) {
+      if (has_addresses_) {
+        registration_.request.set_key(registration_key);
+        stub_->async()->Get(&registration_.context, &registration_.request, &registration_.response,
+                            Prepare(&registration_));
+      }
       get_.request.set_key(key);
       stub_->async()->Get(&get_.context, &get_.request, &get_.response, Prepare(&get_));
       stub_->async()->Status(&status_.context, &status_.request, &status_.response, Prepare(&status_));
       return;
     }
-    put_.request.set_key(key);
-    put_.request.mutable_value()->set_text(*call.record);
+    put_.request.set_key(call.registers ? registration_key : key);
+    put_.request.mutable_value()->set_text(call.record.value_or(""));
     v1::Condition* const condition = put_.request.mutable_condition();
     call.if_version ? lamppost::ToProto(*call.if_version, condition->mutable_version())
                     : condition->set_exists(false);
@@ -137,7 +166,8 @@ class WitnessLink::Call {
   }
 
   void Cancel() {
-    for (grpc::ClientContext* const context : {&get_.context, &status_.context, &put_.context})
+    for (grpc::ClientContext* const context :
+         {&get_.context, &registration_.context, &status_.context, &put_.context})
       context->TryCancel();
   }
 
@@ -185,7 +215,9 @@ class WitnessLink::Call {
     if (absl::Status fit = CheckFitAsWitness(status_.response, caller_); !fit.ok()) return fit;
     if (link_->options_.on_status) link_->options_.on_status(status_.response);
     if (!get_.result.ok()) return get_.result;
+    if (!registration_.result.ok()) return registration_.result;
     answer->incarnation = status_.response.incarnation();
+    if (has_addresses_) answer->is_registered = registration_.response.found();
     if (!get_.response.found()) return absl::OkStatus();
     if (!IsWitnessRecord(get_.response.value())) {
       return Unfit(absl::StrCat("has a foreign value in the key ", get_.request.key(),
@@ -212,7 +244,9 @@ class WitnessLink::Call {
   const WitnessCaller caller_;
   const std::unique_ptr<v1::KvService::Stub> stub_;
   bool is_write_ = false;
+  bool has_addresses_ = false;
   Rpc<v1::GetRequest, v1::GetResponse> get_;
+  Rpc<v1::GetRequest, v1::GetResponse> registration_;
   Rpc<v1::StatusRequest, v1::StatusResponse> status_;
   Rpc<v1::PutRequest, v1::PutResponse> put_;
   std::shared_ptr<Call> self_;

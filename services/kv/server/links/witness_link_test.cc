@@ -6,6 +6,8 @@
 #include <functional>
 #include <string>
 
+#include "services/kv/server/calls/witness_record.h"
+
 namespace lamppost::kv {
 namespace {
 
@@ -31,6 +33,20 @@ TEST(WitnessLinkTest, AcceptsOnlyAThirdNodeThatRunsAsAWitness) {
               HasSubstr("is full"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("damaged"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_incarnation(0); }), HasSubstr("starting"));
+}
+
+TEST(WitnessLinkTest, RecognisesAPairByItsNameItsAddressesAndItsSecret) {
+  const std::string key = RegistrationKey("shop", {"a:8000", "b:8000"}, "secret");
+  EXPECT_EQ(RegistrationKey("shop", {"https://B:8000", "https://a:8000"}, "secret"), key);
+  EXPECT_NE(RegistrationKey("shop", {"a:8000", "b:8001"}, "secret"), key);
+  EXPECT_NE(RegistrationKey("shop", {"a:8000", "b:8000"}, "other"), key);
+  EXPECT_NE(RegistrationKey("blog", {"a:8000", "b:8000"}, "secret"), key);
+
+  v1::PutRequest request;
+  request.set_key(key);
+  request.mutable_value()->set_text("");
+  request.mutable_condition()->set_exists(false);
+  EXPECT_TRUE(IsWitnessWrite(request));
 }
 
 TEST(WitnessLinkTest, FindsTheCauseInAMessageOfGrpc) {
