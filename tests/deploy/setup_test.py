@@ -213,7 +213,8 @@ class FreshHostsTest(SetupTestCase):
         self.at("B", f"echo {secret} | {command}")
         self.assertIn("also keeps the secret of another pair", self.at("W", f"echo {witness_secret} | {command}"))
         self.pair.await_safety()
-        self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "2")
+        # Each pair has a record, and a key for its addresses and its secret.
+        self.assertEqual(self.at("W", "lamppost scan lamppost/witness/ --count -o raw").strip(), "4")
 
     def test_secret_with_a_thousand_users_can_be_pasted(self):
         self.at("A", SETUP)

@@ -14,8 +14,11 @@ class WitnessedHosts(TwoHosts):
     def operate(self, section):
         return self.perform("".join(blocks_of("pair/witness", section)))
 
+    def status(self, node):
+        return json.loads(self.host(node).ask("lamppost -o json status") or "{}")
+
     def pair_status(self, node):
-        return json.loads(self.host(node).ask("lamppost -o json status") or "{}").get("pair", {})
+        return self.status(node).get("pair", {})
 
     def await_refusal(self, node):
         hosts.wait_for(f"{node} to refuse", lambda: "LOADING" in "".join(self.redis(node, "GET session:1")), LIMIT_S)
@@ -174,6 +177,72 @@ class WitnessTest(unittest.TestCase):
         pair.await_safety()
         pair.await_everywhere("EXISTS later", "0")
         pair.await_everywhere("GET session:1", "alice")
+
+
+class LostDisksTest(unittest.TestCase):
+    """Types each force that `lamppost health` prints."""
+
+    def setUp(self):
+        self.pair = WitnessedHosts(3, self.addCleanup)
+        self.pair.move_from_redis()
+        self.pair.await_safety()
+
+    def empty_disks(self, *nodes):
+        """Stops all of the nodes before it starts any, so that none gets a copy from another one."""
+        for node in nodes:
+            self.pair.host(node).run(f"systemctl stop lamppost-kv@{node} && rm -r /var/lib/lamppost/kv-{node}")
+        for node in nodes:
+            self.pair.host(node).run(f"systemctl start --no-block lamppost-kv@{node}")
+
+    def force_as_printed(self, node, reason):
+        """Waits until the verdict at this node's host gives the reason. Returns what the force shows there."""
+        command = self.pair.await_health(node, f"(?s)^Not served: .*{reason}.*'(lamppost hand-over --force .)'")[1]
+        return self.pair.host(node).converse(command, "surviving node to continue: ", command[-1])
+
+    def test_force_works_beside_the_empty_node_while_the_witness_is_lost(self):
+        pair = self.pair
+        primary = pair.pair_status("A")["primary"]
+        emptied = NODES.replace(primary, "")
+        pair.host("W").power_off()
+        self.empty_disks(emptied)
+        self.force_as_printed(emptied, f"{emptied} has a new store")
+        pair.await_everywhere("GET session:1", "alice")
+
+    def test_force_works_at_a_node_whose_source_has_died(self):
+        def is_copying(status):
+            return status.get("state") == "NODE_STATE_FILLING" and int(status.get("keys", 0)) > 0
+
+        pair = self.pair
+        pair.host("B").run("systemctl stop lamppost-kv@B")
+        pair.await_reply("A", "SET alone 1", "OK")
+        pair.redis("A", *(f"SETRANGE large:{number} 100000 x" for number in range(200)))
+        pair.host("A").network("tc qdisc add dev host0 root tbf rate 2mbit burst 32k latency 200ms".split())
+        self.empty_disks("B")
+        hosts.wait_for("the copy to begin", lambda: is_copying(pair.status("B")), LIMIT_S)
+        pair.host("A").run("systemctl stop lamppost-kv@A")
+        # At the host whose node is down, the command has to find the other one.
+        self.assertIn("only a part of the data", self.force_as_printed("A", "A is down"))
+        pair.await_reply("B", "SET forced 1", "OK")
+        pair.host("A").network("tc qdisc delete dev host0 root".split())
+        self.empty_disks("A")
+        pair.await_safety()
+        pair.await_everywhere("GET forced", "1")
+
+    def test_pair_without_both_disks_waits_for_a_restore_or_a_force(self):
+        pair = self.pair
+        pair.host("A").run("systemctl start lamppost-backup")
+        self.empty_disks(*NODES)
+        for node in NODES:
+            pair.await_health(node, "^Not served: both nodes have lost their stores")
+            pair.await_refusal(node)
+        pair.follow("Restore a backup")
+        pair.await_everywhere("GET session:1", "alice")
+        pair.await_safety()
+
+        self.empty_disks(*NODES)
+        self.assertIn("empty database", self.force_as_printed("B", "both nodes have lost their stores"))
+        pair.await_safety()
+        pair.await_everywhere("EXISTS session:1", "0")
 
 
 if __name__ == "__main__":
