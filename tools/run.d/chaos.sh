@@ -2,12 +2,16 @@
 # chaos: test real nodes with crashes, cut and slow links, and full or wiped disks
 #
 # usage: ./run chaos [--minutes M] [OPTION…]        ./run chaos --help lists all options
+#        ./run chaos --witness [--minutes M] [--seed N]
 #        ./run chaos --long [--witness] [--minutes M] [--archive FILE] [OPTION…]
 # Installs missing packages, builds, and lets clients read and write at three or five nodes while processes,
 # links and disks fail. Then it ends all faults and checks all responses that the clients received. As root, every
 # node has its own network namespace; otherwise the links run through proxies on loopback. One run takes 60 seconds;
 # --minutes M repeats runs with other seeds and settings. A failed run prints the command that repeats it and keeps
 # its history in chaos-out/, or in the file given with --history. Exit status 0: all runs passed.
+#
+# --witness lets a pair and its witness lose disks and hosts, for 60 seconds or for M minutes. An operator runs each
+# command that `lamppost health` prints. The run fails unless that gets the pair back, or if `health` hides a loss.
 #
 # --long is one continuous run of two nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
 # over gRPC and at the Redis primary, where scripts also work on a queue and on a hash of a million fields. The run
@@ -18,7 +22,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 
-minutes=0 seed=1 history='' archive='' long=no help=no options=()
+minutes=0 seed=1 history='' archive='' long=no witness=no help=no options=()
 while [ $# -gt 0 ]; do
   case $1 in
     --*=*) set -- '' "${1%%=*}" "${1#*=}" "${@:2}" ;; # the shift below removes ''
@@ -37,6 +41,7 @@ while [ $# -gt 0 ]; do
       shift
       ;;
     --long) long=yes ;;
+    --witness) witness=yes ;;
     --archive)
       [ -f "${2:-}" ] || die "--archive takes a tar archive from ./run package"
       archive=$2
@@ -52,12 +57,16 @@ while [ $# -gt 0 ]; do
 done
 [ "$minutes" = 0 ] || [ -z "$history" ] || die "--history records a single run: use it without --minutes"
 [ "$long" = no ] || [ -z "$history" ] || die "a long run records no history: use --long without --history"
+[ "$witness" = no ] || [ -z "$history" ] || die "a run with a witness records no history: leave out --history"
 [ "$long" = yes ] || [ -z "$archive" ] || die "only a long run tests an archive: use --archive with --long"
 
 node=services/kv/server/lamppost-kv
 if [ "$long" = yes ]; then
   program=tests/integration/chaos/long/long_run
   files=("$program")
+  [ "$witness" = no ] || options+=(--witness)
+elif [ "$witness" = yes ]; then
+  files=("$node" clients/cli/lamppost)
 else
   program=tests/integration/chaos/chaos
   files=("$program" "$node")
@@ -115,6 +124,13 @@ one_run() {
 
 if [ "$long" = yes ]; then
   long_run
+  exit
+fi
+if [ "$witness" = yes ]; then
+  [ "$minutes" = 0 ] || options+=(--seconds $((60 * minutes)))
+  cd "$LAMPPOST_TOP"
+  TEST_TMPDIR=$work LAMPPOST_KV=$work/$node LAMPPOST=$work/clients/cli/lamppost \
+    python3 -B -m tests.redis.operator_test --seed "$seed" "${options[@]}"
   exit
 fi
 if [ "$minutes" = 0 ] || [ "$help" = yes ]; then
