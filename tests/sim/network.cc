@@ -89,7 +89,8 @@ void Network::Throw(NodeIndex from, NodeIndex to, uint64_t extra_us, Action arri
     return;
   }
   extra_us += 1000 * faults_[from].Draw(NodeId(to), scheduler_->now_ms()).delays_ms.front();
-  if (!healed_ && random_.Percent(plan_.late_witness_percent)) extra_us += random_.Below(10'000'000);
+  if (!healed_ && !is_witness_calm_ && random_.Percent(plan_.late_witness_percent))
+    extra_us += random_.Below(10'000'000);
   scheduler_->After(random_.Between(plan_.latency_min_us, plan_.latency_max_us) + extra_us,
                     std::move(arrive));
 }

@@ -109,6 +109,8 @@ class Network {
   bool Strikes(Rate rate);
   // Ends all faults.
   void Heal();
+  // While it is on, Plan::late_witness_percent has no effect.
+  void CalmWitness(bool is_on) { is_witness_calm_ = is_on; }
   // Delivers the copies that Rate::kLate has held back.
   void ReleaseLate();
 
@@ -165,6 +167,7 @@ class Network {
   std::vector<Packet> late_;
   std::array<uint64_t, kRates> candidates_ = {};  // For each rate: the messages before its first effect.
   bool healed_ = false;
+  bool is_witness_calm_ = false;
 };
 
 }  // namespace lamppost::sim

@@ -95,9 +95,12 @@ bool Pair::AwaitRecovery() {
   scheduler->RunUntil(scheduler->now_us() + 200'000 + 4 * (plan_.latency_max_us + plan_.commit_max_us));
   for (const uint64_t limit_ms = now_ms() + kRecoveryMs; now_ms() < limit_ms && ends_ms == ends_ms_;) {
     ActAsOperator();
+    // While its calls are late at random, a witness may never seem fit to both nodes at once.
+    world_->network()->CalmWitness(now_ms() + kRecoveryMs / 2 > limit_ms);
     Node* const primary = SafePrimary();
     if (primary != nullptr && std::ranges::all_of(nodes_, has_news) &&
         !world_->witness()->AreWritesOnTheirWay()) {
+      world_->network()->CalmWitness(false);
       CheckSteadiness();
       has_recovered_ = true;
       limit_.reset();
