@@ -734,7 +734,19 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
          "one away and keep it: 'lamppost rescue' finds the writes that only it has.\n";
 }
 
+// `health` names the force as soon as a node waits for a peer that is down. The node may need a moment more,
+// to finish its start or to miss that peer's heartbeats.
+bool MayAcceptForceSoon(const kv::v1::StatusResponse& survivor, const absl::Status& refusal) {
+  const auto is_down = [](const kv::v1::PeerStatus& peer) {
+    return peer.health() == kv::v1::HEALTH_UNREACHABLE;
+  };
+  const std::string reason = ErrorReason(refusal);
+  if (reason == reasons::kStarting || reason == reasons::kFilling) return true;
+  return reason == reasons::kMemberIsLive && survivor.peers_size() == 1 && is_down(survivor.peers(0));
+}
+
 int ForceToServe(Context* context) {
+  constexpr int64_t kRetryMs = 250;
   const MemberArguments& arguments = context->arguments().member;
   const absl::StatusOr<Survivor> survivor = FindSurvivor(context, arguments.node_id);
   if (!survivor.ok()) return context->Report(survivor.status());
@@ -749,9 +761,16 @@ int ForceToServe(Context* context) {
     return context->ReportUsage(is_terminal ? "the id does not match: nothing was forced"
                                             : "confirm --force with --yes");
   }
-  const auto result = context->MakeAdminClientOf(survivor->entry.address)
-                          ->ForceHandOver(arguments.node_id, {context->RemainingMs()});
-  if (!result.ok()) return context->Report(FailureOf(result));
+  const auto client = context->MakeAdminClientOf(survivor->entry.address);
+  while (true) {
+    const auto result = client->ForceHandOver(arguments.node_id, {context->RemainingMs()});
+    if (result.ok()) break;
+    const bool has_time = context->RemainingMs().value_or(INT64_MAX) > 4 * kRetryMs;
+    if (!has_time || !MayAcceptForceSoon(survivor->status, result.status))
+      return context->Report(FailureOf(result));
+    context->time().SleepMs(kRetryMs);
+  }
+  context->RestartDeadline();
   return AwaitPrimary(context, survivor->entry, arguments.node_id);
 }
 
