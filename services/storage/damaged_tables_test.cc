@@ -165,7 +165,7 @@ TEST_F(DamagedTablesTest, FindsATableThatWasTruncatedOrDeletedWhileTheStoreIsOpe
   fs::resize_file(TablesIn(directory_).back(), 5000);
   EXPECT_TRUE(absl::IsDataLoss(Check()));
   fs::remove(TablesIn(directory_).back());
-  EXPECT_TRUE(absl::IsDataLoss(Check()));
+  EXPECT_EQ(ErrorReason(Check()), "FILES_DELETED");
 }
 
 TEST_F(DamagedTablesTest, AcceptsWritesAfterACompactionHasMetDamage) {

@@ -35,6 +35,7 @@
 #include "services/storage/rocksdb_log.h"
 #include "services/storage/rocksdb_status.h"
 #include "services/storage/scratch_file.h"
+#include "services/storage/store_files.h"
 #include "services/storage/table_check.h"
 #include "third_party/compat/rocksdb.h"
 
@@ -158,6 +159,25 @@ class DamageListener : public rocksdb::EventListener {
  private:
   const std::string directory_;
   const std::function<void(const absl::Status&)> on_damage_;
+};
+
+// Ends the compactions of a store whose files are deleted. Writes continue.
+class DeletionListener : public rocksdb::EventListener {
+ public:
+  explicit DeletionListener(std::shared_ptr<StoreFiles> files) : files_(std::move(files)) {}
+
+  void OnTableFileCreationStarted(const rocksdb::TableFileCreationBriefInfo& table) override {
+    if (table.reason == rocksdb::TableFileCreationReason::kCompaction)
+      files_->NoteCompactionOutput(table.file_path);
+  }
+  void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
+    if (reason != rocksdb::BackgroundErrorReason::kCompaction) return;
+    files_->Check();
+    if (!files_->is_intact()) *error = rocksdb::Status::OK();
+  }
+
+ private:
+  const std::shared_ptr<StoreFiles> files_;
 };
 
 // Runs a function when a memtable and its log are complete, before the next write.
@@ -401,6 +421,12 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   storage->block_cache_ = rocksdb::NewLRUCache(options.block_cache_bytes);
   rocksdb::Options db_options =
       DbOptions(storage->directory_, options, storage->block_cache_, &storage->wal_continuity_);
+  storage->files_ = std::make_shared<StoreFiles>(storage->directory_, DescriptorsMax() / 16);
+  storage->env_ = rocksdb::NewCompositeEnv(storage->files_);
+  db_options.env = storage->env_.get();
+  // It comes first, because a deleted file is no damage.
+  db_options.listeners.insert(db_options.listeners.begin(),
+                              std::make_shared<DeletionListener>(storage->files_));
   // If a power failure kept the start of a log but not the end of the previous one, the store would look
   // damaged. The next Flush reports an error of this sync.
   db_options.listeners.push_back(std::make_shared<SealListener>(
@@ -652,23 +678,36 @@ absl::Status RocksDbStorage::CheckTables(Pace* pace) const {
     const absl::Status status = CheckTableFile(path, pace);
     if (status.ok()) continue;
     // A compaction may have replaced the table in the meantime.
-    const bool is_missing = access(path.c_str(), F_OK) != 0 && errno == ENOENT;
     std::vector<rocksdb::LiveFileMetaData> now;
     db_->GetLiveFilesMetaData(&now);
     if (std::none_of(now.begin(), now.end(), [&](const auto& live) { return live.name == table.name; }))
       continue;
-    result = is_missing ? FromRocksDb(rocksdb::Status::PathNotFound(path), directory_) : status;
+    result = status;
     if (absl::IsCancelled(result) || absl::IsDataLoss(result)) break;
   }
-  return result;
+  files_->Check();
+  if (files_->is_intact()) return result;
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFilesDeleted,
+                   absl::StrCat("files of the store in ", directory_, " were deleted"));
 }
 
 uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
   reserve_bytes_ = reserve_bytes;
+  if (AreFilesDeleted()) return files_->LaterBytes() < 2 * memtable_bytes_ ? free_bytes : 0;
   return compactor_->CheckSpace(free_bytes, reserve_bytes);
 }
 
+void RocksDbStorage::CheckFiles() {
+  files_->CheckUnlessBusy();
+  if (AreFilesDeleted()) StopCompactions();
+}
+
+bool RocksDbStorage::AreFilesDeleted() const {
+  return !files_->is_intact();
+}
+
 void RocksDbStorage::StopCompactions() {
+  if (are_compactions_stopped_.exchange(true)) return;
   db_->SetOptions({{"disable_auto_compactions", "true"}}).PermitUncheckedError();
 }
 
