@@ -11,18 +11,19 @@ enum EpochFlag : uint64_t {
   kNewStore = 2,
   kLacksWritesOfPeer = 4,
   kLacksRestOfSync = 8,
-  kLacksBothStores = 64,
-  kBlankStore = 128,
-  kHasClaimedLast = 256,
-  kYieldsToPeer = 512,
-  kHasAbandonedCopy = 1024,
-  kHasOwnAddress = 2048,
+  kLacksBothStores = 16,
+  kMissedWrites = 32,
+  kBlankStore = 64,
+  kHasClaimedLast = 128,
+  kYieldsToPeer = 256,
+  kHasAbandonedCopy = 512,
 };
 
 uint64_t FlagsOf(const EpochRecord& record) {
   uint64_t flags = 0;
   if (record.is_forced) flags |= kForced;
   if (record.is_store_new) flags |= kNewStore;
+  if (record.has_missed_writes) flags |= kMissedWrites;
   if (record.loss == Loss::kWritesOfPeer) flags |= kLacksWritesOfPeer;
   if (record.loss == Loss::kRestOfSync) flags |= kLacksRestOfSync;
   if (record.loss == Loss::kBothStores) flags |= kLacksBothStores;
@@ -30,13 +31,13 @@ uint64_t FlagsOf(const EpochRecord& record) {
   if (record.has_claimed_last) flags |= kHasClaimedLast;
   if (record.yields_to_peer) flags |= kYieldsToPeer;
   if (record.has_abandoned_copy) flags |= kHasAbandonedCopy;
-  if (!record.own_address.empty()) flags |= kHasOwnAddress;
   return flags;
 }
 
 void SetFlags(uint64_t flags, EpochRecord* record) {
   record->is_forced = (flags & kForced) != 0;
   record->is_store_new = (flags & kNewStore) != 0;
+  record->has_missed_writes = (flags & kMissedWrites) != 0;
   if ((flags & kLacksWritesOfPeer) != 0) record->loss = Loss::kWritesOfPeer;
   if ((flags & kLacksRestOfSync) != 0) record->loss = Loss::kRestOfSync;
   if ((flags & kLacksBothStores) != 0) record->loss = Loss::kBothStores;
@@ -63,7 +64,8 @@ std::string EncodeEpochRecord(const EpochRecord& record) {
   PutVarint(record.primary_timeout_ms, &out);
   PutOrigin(record.writer, &out);
   PutVersionVector(record.accepted_parts, &out);
-  if (!record.own_address.empty()) PutString(record.own_address, &out);
+  PutString(record.own_address, &out);
+  PutVarint(record.recorded_store, &out);
   return out;
 }
 
@@ -86,7 +88,8 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.primary_timeout_ms = decoder.Varint();
   record.writer = decoder.GetOrigin();
   record.accepted_parts = GetVersionVector(&decoder);
-  if ((flags & kHasOwnAddress) != 0) record.own_address = std::string(decoder.StringView());
+  record.own_address = std::string(decoder.StringView());
+  record.recorded_store = decoder.Varint();
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

@@ -187,6 +187,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   UpdateInSync();
   AcceptOrphanedParts();
   LeaveNewStore();
+  NoteMissedWrites();
   ConfigureReplica();
   replica_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
@@ -313,6 +314,7 @@ void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
   const bool have_both_served = has_claim_ && !witness_;
   if (peer.state().claims <= state_.claims || have_both_served) return replica_->Confirm(kept);
+  record_.has_missed_writes = true;
   is_admitted_ = false;
   if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has served alone"));
   if (replica_->HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(replica_->Undo(kept));
@@ -768,6 +770,31 @@ bool Failover::KnowsAllRequests(uint64_t now_ms) const {
   return witness_ || HasAllWrites(now_ms);
 }
 
+// Suppose that the host of A loses power, and its store gets a new name. A record with the former name still
+// says that this store has all acknowledged writes. A record with any other name belongs to a successor.
+void Failover::NoteMissedWrites() {
+  if (witness_ && witness_->NamesAnyStore()) {
+    if (witness_->NamesOwnStore(state_.witness.store)) record_.recorded_store = state_.witness.store;
+    record_.has_missed_writes |= !witness_->NamesOwnStore(record_.recorded_store);
+  }
+  if (MayServe() || HasInSyncPeer()) record_.has_missed_writes = false;
+}
+
+// The first row that applies decides:
+//
+// | the node                                                     | is        |
+// | knows of a loss that no operator has accepted                | kOutdated |
+// | may serve, or is an in-sync replica                          | kCurrent  |
+// | follows a primary, or has learned that it has missed a claim | kOutdated |
+// | has not had the time to ask its peer and the witness         | kAsking   |
+// | otherwise                                                    | kCurrent  |
+Freshness Failover::freshness() const {
+  if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) return Freshness::kOutdated;
+  if (MayServe() || HasInSyncPeer()) return Freshness::kCurrent;
+  if (state_.role == Role::kReplica || record_.has_missed_writes) return Freshness::kOutdated;
+  return detector_.running_ms() < options_.witness_call_ms() ? Freshness::kAsking : Freshness::kCurrent;
+}
+
 // Clients get errors if no timer will end their wait, or if an undo takes long. The groups of an undo are
 // long steps, so it does not use the running time.
 bool Failover::MustRefuse() const {
@@ -821,7 +848,8 @@ void Failover::UpdateReport() {
                   .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,
                   .yields_to_peer = record_.yields_to_peer,
-                  .has_begun_blank = has_begun_blank_});
+                  .has_begun_blank = has_begun_blank_,
+                  .freshness = freshness()});
 }
 
 void Failover::WriteTo(Output* output) {

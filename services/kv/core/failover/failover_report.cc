@@ -64,6 +64,7 @@ void FailoverReport::Update(const Situation& situation) {
   status_.epoch = state.epoch.number;
   status_.in_sync = NodeIdsOf(state.epoch.in_sync);
   status_.is_ready |= situation.is_ready;
+  status_.freshness = situation.freshness;
   UpdateWitness(situation);
   status_.loss = DescribeLoss(situation);
   if (!situation.refuses && situation.waits_for_timer_ms < detector_.timeout_ms()) return;

@@ -198,6 +198,10 @@ bool Witness::AwaitsRelease() const {
   return !has_news || (SharesWitness(*other) && !NamesBoth(*other));
 }
 
+bool Witness::NamesOwnStore(uint64_t store) const {
+  return Names(StoreName(replica_.options().node_id, store));
+}
+
 bool Witness::IsPairReplaced() const {
   return stores_.size() == 1 && NodeIdOf(stores_[0]) == kRestoredPair;
 }

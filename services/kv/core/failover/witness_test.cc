@@ -171,6 +171,44 @@ TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnect
   EXPECT_EQ(a_->route().version, route_version);
 }
 
+TEST_F(WitnessTest, NodeRemembersThatItsPeerHasServedAloneUntilItIsForced) {
+  EXPECT_EQ(a_->status().freshness, Freshness::kAsking);
+  Pass(3000, std::nullopt);
+  EXPECT_EQ(a_->status().freshness, Freshness::kCurrent) << "it merely reaches no other host";
+  Show(kStoreOfB);
+  EXPECT_EQ(a_->status().freshness, Freshness::kOutdated);
+  Restart();
+  Pass(7000, std::nullopt);
+  EXPECT_EQ(a_->status().freshness, Freshness::kOutdated);
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(300, std::nullopt);
+  EXPECT_EQ(a_->status().freshness, Freshness::kCurrent);
+}
+
+TEST_F(WitnessTest, NodeIsOutdatedFromTheClaimOfItsPeerUntilItIsInSync) {
+  ElectionState alone = PrimaryB();
+  alone.epoch.in_sync = {alone.leader};
+  alone.claims = 1;
+  Pass(300, alone);
+  Pass(7000, std::nullopt);
+  EXPECT_EQ(a_->status().freshness, Freshness::kOutdated);
+  Pass(300, PrimaryB());
+  EXPECT_EQ(a_->status().freshness, Freshness::kCurrent);
+}
+
+TEST_F(WitnessTest, StoreWithANewNameTellsItsFormerNameFromThatOfASuccessor) {
+  const std::string before = Both();
+  Show(before);
+  Restart("");
+  Restart();
+  ASSERT_NE(Both(), before);
+  Pass(3000, std::nullopt);
+  Show(before);
+  EXPECT_EQ(a_->status().freshness, Freshness::kCurrent);
+  Show(absl::StrCat("A/00000000000000a2 ", kStoreOfB));
+  EXPECT_EQ(a_->status().freshness, Freshness::kOutdated);
+}
+
 TEST_F(WitnessTest, CleansUpWithoutThePeerOnlyWithAClaim) {
   ElectA();
   cluster_.Crash(1, testing::Notice::kAtOnce);

@@ -26,6 +26,13 @@ absl::Status DiskFull(const RawNode::FreeSpace& space) {
                             1000);
 }
 
+absl::Status FilesDeleted() {
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kFilesDeleted,
+                            "the node rejects writes: files of its store were deleted; restart nothing, and "
+                            "follow 'lamppost health'",
+                            1000);
+}
+
 }  // namespace
 
 RawNode::RawNode(std::unique_ptr<Replica> replica, Storage* storage)
@@ -286,6 +293,10 @@ const char* RawNode::WhyAbortCommand() const {
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
   const std::optional<absl::Status> refusal = replica_->WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
+  if (space.are_files_deleted) {
+    const bool has_room = space.spare_bytes > space.reserve_bytes;
+    return replica_->RefuseWrites(FilesDeleted(), has_room ? Exempt::kPeers : Exempt::kNothing);
+  }
   replica_->SetFreeDiskBytes(space.free_bytes, space.spare_bytes);
   replica_->SetDiskShort(space.spare_bytes / 4 < space.reserve_bytes);
   const bool was_full = std::exchange(is_disk_full_, space.spare_bytes < space.reserve_bytes);

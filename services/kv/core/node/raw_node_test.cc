@@ -89,5 +89,16 @@ TEST_F(RawNodeTest, FullDiskRejectsWritesUntilItHasRoom) {
   EXPECT_FALSE(node_->replica().WriteRefusal());
 }
 
+TEST_F(RawNodeTest, NodeWithDeletedFilesAcknowledgesNotEvenADeletion) {
+  node_->ReportFreeSpace(
+      {.free_bytes = 100, .spare_bytes = 100, .reserve_bytes = 1, .are_files_deleted = true});
+  RawNode::Write deletion = {.proposal = {}};
+  deletion.proposal.operations.emplace_back("x", action::Delete());
+  node_->Begin(now_ms_ * 1000);
+  node_->Propose(deletion);
+  node_->RunWaitingWrites();
+  EXPECT_EQ(ErrorReason(node_->Stage()->replies.at(0).result.status()), "FILES_DELETED");
+}
+
 }  // namespace
 }  // namespace lamppost::kv

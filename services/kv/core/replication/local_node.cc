@@ -223,7 +223,7 @@ std::optional<absl::Status> LocalNode::DeletionRefusal(size_t members) const {
   }
   // These writes would not replicate until the node is added.
   if (is_nonmember_ || is_misplaced_) return CheckReady(Readiness::kNotAMember);
-  return CanStore() ? std::nullopt : write_refusal_;
+  return CanStore() && exempt_ != Exempt::kPeers ? std::nullopt : write_refusal_;
 }
 
 // The disk has the records twice for a while, in RocksDB's log and in a table. The memory has about five

@@ -19,7 +19,7 @@ StateJudge::StateJudge(const Replica* replica, uint64_t now_ms) : replica_(*repl
 // | is not ready                           | kUnready  | the reason                                 |
 // | awaits a peer since its start          | kUnready  | its impairment, or else kCatchingUp        |
 // | lacks the writes of an awaited peer    | kBehind   | the same, or kServing if no peer is better |
-// | is full, damaged or a duplicate        | kImpaired | the same                                   |
+// | is damaged, or rejects writes          | kImpaired | the same                                   |
 // | otherwise                              | kNormal   | kServing                                   |
 //
 // A full node serves so that its clients can read and delete. A new node has nothing for them, so it stays in
@@ -129,6 +129,8 @@ std::optional<NodeState> StateJudge::WhyImpaired(bool is_behind) const {
   const std::optional<absl::Status> refusal = replica_.WriteRefusal();
   if (!refusal) return std::nullopt;
   if (ErrorReason(*refusal) == reasons::kDuplicateNodeId) return NodeState::kDuplicate;
+  if (ErrorReason(*refusal) == reasons::kFilesDeleted)
+    return is_behind ? NodeState::kCatchingUp : NodeState::kFilesDeleted;
   return is_behind ? NodeState::kDiskFullAndBehind : NodeState::kDiskFull;
 }
 
