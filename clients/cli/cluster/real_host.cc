@@ -308,8 +308,8 @@ absl::StatusOr<std::string> Install(const HostChanges& changes, const security::
     if (absl::Status status = ReplaceMember(changes.self, *changes.replaced, secret); !status.ok())
       return status;
   }
-  CreateFolder(kSettingsFolder);
   for (const SetupFile& file : changes.files) {
+    CreateFolder(std::filesystem::path(file.path).parent_path().c_str());
     if (absl::Status status = InstallFile(file, *getpwnam(kServiceUser)); !status.ok()) return status;
   }
   return changes.data ? ExchangeData(changes.self, *changes.data) : std::string();

@@ -108,6 +108,16 @@ std::string ServerSettings(const Layout& layout, const Server& self) {
   return text;
 }
 
+// A and B are half a day apart, and further nodes take the following hours. The time is in UTC, because the
+// time zones of the hosts may differ, and summer time skips an hour.
+std::string BackupSchedule(const Server& self) {
+  const int number = self.id[0] - 'A';
+  return absl::StrCat(
+      "# Each node has its own hour. For another time:  systemctl edit lamppost-backup.timer\n",
+      "[Timer]\nOnCalendar=\nOnCalendar=*-*-* ", absl::Dec(number % 2 * 12 + number / 2, absl::kZeroPad2),
+      ":00 UTC\nRandomizedDelaySec=0\n");
+}
+
 std::string ClientSettings(const Server& self) {
   const std::string issued = absl::StrCat("/run/lamppost/keys-", self.id, "/", security::kIssuedFolder, "/");
   return absl::StrCat("# The defaults of root's lamppost command, and of the daily backup.\n",

@@ -30,6 +30,7 @@ absl::StatusOr<Layout> LayoutOf(Installation node);
 // Return the content of a new file.
 std::string ServerSettings(const Layout& layout, const Server& self);
 std::string ClientSettings(const Server& self);
+std::string BackupSchedule(const Server& self);
 // Returns the settings of a node with the addresses of the layout.
 std::string WithLayout(absl::string_view text, const Layout& layout);
 

@@ -537,6 +537,7 @@ class Planner {
       if (!authority.ok()) return authority.status();
       add(kAccessPath, access_, Reader::kService);
       add_for_installation(kAuthorityPath, *authority, Reader::kEveryone);
+      add_for_installation(kBackupSchedulePath, BackupSchedule(self_), Reader::kEveryone);
       if (!copied_backup_settings_.empty()) add(kBackupSettingsPath, copied_backup_settings_, Reader::kRoot);
     }
     add_for_installation(kClientSettingsPath, ClientSettings(self_), Reader::kRoot);
@@ -562,8 +563,10 @@ class Planner {
     commands->push_back({"systemctl", "enable", "--quiet", "--now", "lamppost-backup.timer"});
     if (installed_) return;
     // A node refuses a backup until it has met its peers, and LamppostBackupMissing fires after an hour.
+    const size_t minutes = 30 + 30 * static_cast<size_t>(self_.id[0] - 'A') / layout_.nodes.size();
     commands->push_back({"systemd-run", "--quiet", "--timer-property=PartOf=lamppost-backup.timer",
-                         "--on-active=30m", "systemctl", "start", "--no-block", "lamppost-backup"});
+                         absl::StrCat("--on-active=", minutes, "m"), "systemctl", "start", "--no-block",
+                         "lamppost-backup"});
   }
 
   const SetupRequest& request_;

@@ -167,6 +167,12 @@ TEST_F(SetupPlanTest, NodesShareTheSecretAndThePassword) {
                   HasSubstr("--on-active=30m systemctl start --no-block lamppost-backup")));
 }
 
+TEST_F(SetupPlanTest, NodesTakeTheirBackupsAtDifferentTimes) {
+  InstallAll();
+  EXPECT_THAT(hosts_["a"].files[kBackupSchedulePath], HasSubstr("OnCalendar=\nOnCalendar=*-*-* 00:00 UTC\n"));
+  EXPECT_THAT(hosts_["b"].files[kBackupSchedulePath], HasSubstr("OnCalendar=\nOnCalendar=*-*-* 12:00 UTC\n"));
+}
+
 TEST_F(SetupPlanTest, WitnessGetsOnlyItsOwnSecretAndNoBackup) {
   const SetupPlan first = Install("a");
   EXPECT_THAT(RefusalAt("w"), HasSubstr("run the command at a node first"));

@@ -17,6 +17,8 @@ inline constexpr char kClientSettingsPath[] = "/etc/lamppost/client.env";
 // The authority for applications to trust.
 inline constexpr char kAuthorityPath[] = "/etc/lamppost/ca.crt";
 inline constexpr char kBackupSettingsPath[] = "/etc/lamppost/backup.env";
+// The number lets the override.conf of `systemctl edit` take precedence.
+inline constexpr char kBackupSchedulePath[] = "/etc/systemd/system/lamppost-backup.timer.d/50-setup.conf";
 inline constexpr char kDataFolder[] = "/var/lib/lamppost";
 inline constexpr char kBackupFolder[] = "/var/lib/lamppost-backups";
 
