@@ -27,14 +27,15 @@ double BackoffMaxAtPairMs(int64_t remaining_ms) {
 bool RejectsWrites(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   return reason == reasons::kNodeRemoved || reason == reasons::kDiskFull ||
-         (reason.empty() && absl::IsUnimplemented(status));
+         reason == reasons::kFilesDeleted || (reason.empty() && absl::IsUnimplemented(status));
 }
 
 // Whether the node cannot answer yet, while others may be able to.
 bool IsUnready(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   return reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember ||
-         reason == reasons::kSessionAhead || reason == reasons::kNoPrimary;
+         reason == reasons::kSessionAhead || reason == reasons::kWritesMissing ||
+         reason == reasons::kNoPrimary;
 }
 
 }  // namespace

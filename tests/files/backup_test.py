@@ -1,10 +1,11 @@
 """Tests regular backups, and what `health` and the metrics say about them."""
 
 import os
+import pathlib
 import time
 import unittest
 
-from tests.support.nodes import NEEDS_ATTENTION, Node, start
+from tests.support.nodes import NEEDS_ATTENTION, Node, start, wait_for
 
 METRIC = "lamppost_kv_last_backup_seconds"
 
@@ -71,6 +72,22 @@ class RotationTest(unittest.TestCase):
             self.assertEqual(copy.read_bytes(), (self.backups / copy.name).read_bytes())
             copy.unlink()
             copies.rmdir()
+
+    def test_hanging_command_is_ended_with_its_children(self):
+        self.backups.mkdir()
+        child = self.node.folder / "child"
+        self.rotate("--command", f"timeout 1h sleep 1h & echo $! >{child}; wait # $1", "--command-timeout", "2s",
+                    exit_code=3)
+        self.assert_attention("the latest backup of A has failed")
+        for process_id in child.read_text().split() if child.exists() else []:
+            wait_for("the child to end", lambda: not pathlib.Path("/proc", process_id).exists())
+
+    def test_next_backup_removes_the_parts_of_a_killed_one(self):
+        self.backups.mkdir()
+        for name in "incoming", "incoming.Ab3xYz":
+            (self.backups / name).write_text("a part")
+        self.rotate()
+        self.assertRegex(" ".join(self.names()), r"^\S+Z-A\.empty\.snapshot$")
 
     def test_empty_backups_displace_none_with_data(self):
         self.backups.mkdir()

@@ -522,7 +522,8 @@ TEST_P(RescueTest, NoNodeEmptiesItselfIfThePeerHasNotNoticedItsDamage) {
   ASSERT_OK(b_->client()->Everything().status());  // Its cache now hides the damage.
   for (Node* node : {a_, b_}) Harm(node);
   ASSERT_OK(a_->Launch());
-  for (Node* node : {a_, b_}) ASSERT_OK(WaitLog(node, kKeepsStore));
+  ASSERT_OK(WaitLog(a_, kKeepsStore));
+  ASSERT_OK(WaitLog(b_, GetParam() == "deleted" ? "files of the store were deleted" : kKeepsStore));
   ExpectNoneEmptied();
 }
 

@@ -1,14 +1,19 @@
-"""At a pair, a snapshot has no write that can still be undone."""
+"""A backup has neither unconfirmed nor outdated data, and leaves its node enough room."""
 
 import concurrent.futures
+import ctypes
+import os
+import shutil
 import subprocess
 import threading
 
 from tests.redis.resp import encode
 from tests.redis.servers import RedisNode, ServerTest, make_primary, wait_until_in_sync
 from tests.redis.three_hosts import three_hosts, wait_until_protected
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
+from tests.support.nodes import NEW_MOUNTS, PROGRAMS, VERDICTS, enter_namespace, start, wait_for
 
+LIBC = ctypes.CDLL(None)
+MIB = 1 << 20
 STATUS = "lamppost.kv.v1.KvService/Status"
 WITHOUT_PRIMARY = "NODE_STATE_JOINING", "NODE_STATE_UNRESPONSIVE"
 
@@ -18,26 +23,37 @@ def stored_keys(node):
     return int(node.post(STATUS).get("keys", 0))
 
 
-class BackupTest(ServerTest):
+def run(address, *words):
+    return subprocess.run([PROGRAMS.cli, "--node", address, *words], capture_output=True, text=True, check=False)
+
+
+def health_of(node):
+    return node.cli("health", exit_codes=VERDICTS)
+
+
+class SnapshotTest(ServerTest):
     def jobs_in(self, snapshot):
         with RedisNode("R") as restored:
             PROGRAMS.run("snapshot", "restore", snapshot, "--data-dir", restored.data, "--id", "R")
             start(restored)
             return restored.call("LRANGE", "jobs", 0, -1)
 
-    def saved_jobs(self, node):
+    def saved_jobs(self, node, *options):
         snapshot = self.folder() / "snapshot"
-        node.cli("snapshot", "save", snapshot)
+        node.cli("snapshot", "save", snapshot, *options)
         return self.jobs_in(snapshot)
 
-    def assert_refused(self, node):
-        """The command prints the first refusal, and then retries."""
-        with subprocess.Popen([PROGRAMS.cli, "--node", node.address, "--timeout", f"{TIMEOUT_S}s", "snapshot", "save",
-                               self.folder() / "snapshot"], stderr=subprocess.PIPE, text=True) as save:
-            is_refused = any("save the snapshot at the other node" in line for line in save.stderr)
-            save.kill()
-        self.assertTrue(is_refused)
+    def assert_refused(self, node, why="it has unconfirmed writes"):
+        """Waits until the node gives this reason. No attempt until then may succeed."""
+        def is_refused():
+            result = run(node.address, "--timeout", "1s", "snapshot", "rotate", self.folder())
+            self.assertNotEqual(result.returncode, 0, result.stdout)
+            return why in result.stderr
 
+        wait_for(f"{node.id} to say that {why}", is_refused)
+
+
+class BackupTest(SnapshotTest):
     def test_only_a_node_with_unconfirmed_writes_refuses_while_it_may_not_serve(self):
         a, b, w, router = self.enterContext(three_hosts())
         client = self.connect(a)
@@ -47,7 +63,11 @@ class BackupTest(ServerTest):
                 client.send(encode("LMOVE", "jobs", "taken", "LEFT", "LEFT"))
                 wait_for("A to store the write", lambda: stored_keys(a) == 2)
                 self.assert_refused(a)
+                self.assertEqual(self.saved_jobs(a, "--as-is"), [b"second"])
                 self.assertEqual(self.saved_jobs(b), [b"first", b"second"])
+                both = f"{a.address},{b.address}"
+                wait_for("B to lose its primary", lambda: not b.roles().primary)
+                self.assertEqual(run(both, "--timeout", "1s", "snapshot", "save", self.folder() / "x").returncode, 3)
                 a.kill()
                 a.start()
                 wait_for("A to start", lambda: a.post(STATUS).get("state") in WITHOUT_PRIMARY)
@@ -81,3 +101,112 @@ class BackupTest(ServerTest):
                 has_saved.set()
         for writer in writers:
             writer.result()
+
+
+class OutdatedTest(SnapshotTest):
+    def test_node_that_has_missed_writes_saves_them_from_its_peer_or_only_on_request(self):
+        a, b, _, router = self.enterContext(three_hosts())
+        a.call("RPUSH", "jobs", "old")
+        b.stop()
+        wait_until_in_sync(a)
+        a.call("RPUSH", "jobs", "new")
+        with router.cut(a, b):
+            b.start()
+            self.assert_refused(b, "it lacks acknowledged writes")
+            self.assertEqual(self.saved_jobs(b), [b"old", b"new"])
+            a.kill()
+        self.assert_refused(b, "it lacks acknowledged writes")
+        warning = run(b.address, "snapshot", "save", "--as-is", self.folder() / "x").stderr
+        self.assertIn("may be all that is left", warning)
+        self.assertEqual(self.saved_jobs(b, "--as-is"), [b"old"])
+        wait_for("the force", lambda: run(b.address, "hand-over", "--force", "B", "--yes").returncode == 0)
+        b.cli("snapshot", "rotate", self.folder())
+
+    def test_removed_node_takes_no_backup_from_its_start_on(self):
+        a, b = nodes = self.start_pair()
+        make_primary(b, nodes)
+        b.call("INCR", "id")
+        b.stop()
+        wait_for("the removal", lambda: run(a.address, "member", "remove", "B", "--yes").returncode == 0)
+        b.start()
+        self.assert_refused(b, "it was removed")
+
+
+class RoomTest(SnapshotTest):
+    def mount(self, folder, disk_bytes, flags=0):
+        assert LIBC.mount(b"test", bytes(folder), b"tmpfs", flags, b"size=%d" % disk_bytes) == 0
+
+    def small_disk(self, disk_bytes):
+        folder = self.folder()
+        self.mount(folder, disk_bytes)
+        self.addCleanup(LIBC.umount2, bytes(folder), 2)  # MNT_DETACH.
+        return folder
+
+    def test_backup_fails_before_it_takes_the_room_of_its_node(self):
+        all_private = 0x44000
+        enter_namespace(NEW_MOUNTS)
+        assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
+        disk, other = self.small_disk(200 * MIB), self.small_disk(24 * MIB)
+        backups = disk / "backups"
+        backups.mkdir()
+        node = self.enterContext(RedisNode("A", "--backup-dir", backups, "--disk-reserve-bytes", 8 * MIB))
+        node.data.symlink_to(disk / "data")
+        (disk / "data").mkdir()
+        start(node)
+        for number in range(20):
+            node.call("SET", number, os.urandom(MIB))
+        node.cli("snapshot", "rotate", backups, "--keep", 1)
+        earlier = list(backups.iterdir())
+        self.assertNotIn("next backup", node.cli("status"))
+
+        def leave_free(free_bytes):
+            remount = 32
+            self.mount(disk, shutil.disk_usage(disk).used + free_bytes, remount)
+
+        room_bytes = int(node.json("status")["disk"]["needed_bytes"])
+        leave_free(room_bytes + 22 * MIB)
+        self.assertIn("however, the next backup of A may not fit", health_of(node))
+        leave_free(room_bytes + 10 * MIB)
+        for words in ["rotate", backups, "--keep", "1"], ["save", disk / "mine"]:
+            self.assertIn("the node A needs", run(node.address, "snapshot", *words).stderr)
+        self.assertCountEqual(backups.iterdir(), [*earlier, backups / "FAILED"])
+        self.assertIn("the latest backup of A has failed", health_of(node))
+        self.assertEqual(node.call("SET", "order", 1), "OK")
+        node.cli("snapshot", "rotate", other)
+
+        leave_free(room_bytes + 24 * MIB)
+        endless_copy = f"while head -c 100000 $1; do sleep 0.01; done >{disk}/copy"
+        self.assertIn("runs out of room", run(node.address, "snapshot", "rotate", backups, "--keep", "9", "--command",
+                                              endless_copy).stderr)
+
+
+class DeletedFilesTest(SnapshotTest):
+    def test_pair_keeps_serving_beside_one_such_store_and_its_last_copy_can_be_saved(self):
+        a, b = nodes = self.start_pair("--memtable-bytes", MIB)
+        make_primary(a, nodes)
+
+        def fill(node, prefix):
+            client = self.connect(node)
+            for number in range(40):
+                self.assertEqual(client.call("SET", f"{prefix}{number}", os.urandom(100_000)), "OK")
+
+        def remove(folder):
+            shutil.rmtree(folder, ignore_errors=True)  # The node may just create or delete a file.
+            return not folder.exists()
+
+        a.call("RPUSH", "jobs", "first")
+        fill(a, "before")
+        wait_for("A's directory to be gone", lambda: remove(a.data))
+        wait_for("B to take over", lambda: wait_until_in_sync(a, b) is b)
+        self.assertRegex(health_of(b), "^Served, but not safe: A has no copy on its disk.*before any restart; B serves")
+        wait_for("B to know", lambda: b.post(STATUS)["peers"][0].get("filesDeleted"))
+        fill(b, "after")
+        b.call("RPUSH", "jobs", "second")
+        wait_for("B's directory to be gone", lambda: remove(b.data))
+        wait_for("B to notice", lambda: "Not served: A and B have no copy on their disks" in health_of(b))
+        wait_for("B to reject writes", lambda: "MISCONF" in str(b.call("DEL", "x")))
+        for node in nodes:
+            self.assertEqual(self.saved_jobs(node), [b"first", b"second"])
+        b.kill()
+        self.assertEqual(self.saved_jobs(a)[0], b"first")
+        a.assert_running()

@@ -132,6 +132,8 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   save->add_option("FILE", arguments->file,
                    "The file to create, or to replace once the snapshot is verified; - writes to stdout")
       ->required();
+  save->add_flag("--as-is", arguments->is_as_is,
+                 "Save the named node even if it lacks writes or has unconfirmed ones, as a last resort");
   CLI::App* rotate =
       add("rotate", "Save a snapshot into a folder, and delete the oldest ones", SnapshotAction::kRotate);
   rotate->add_option("DIR", arguments->file, "The folder of the backups")
@@ -146,6 +148,12 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
                    "Run CMD with sh -c for the new backup, whose path is $1 or else the last argument")
       ->envname("LAMPPOST_BACKUP_COMMAND")
       ->type_name("CMD");
+  rotate
+      ->add_option("--command-timeout", arguments->command_timeout,
+                   "End CMD and count the backup as failed after DURATION, such as 30m")
+      ->envname("LAMPPOST_BACKUP_COMMAND_TIMEOUT")
+      ->type_name("DURATION")
+      ->capture_default_str();
   rotate->footer(
       "The daily backup runs this command. A node with --backup-dir DIR reports if it has failed.");
   CLI::App* verify = add("verify", "Verify a snapshot file and show its contents", SnapshotAction::kVerify);

@@ -225,6 +225,7 @@ constexpr char kForced[] = "docs/pair/troubleshooting.md#a-node-is-gone-for-good
 constexpr char kLoss[] = "docs/pair/troubleshooting.md#a-disk-is-lost-with-writes";
 constexpr char kFullDisk[] = "docs/pair/troubleshooting.md#a-disk-is-full";
 constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-damaged";
+constexpr char kDeletion[] = "docs/pair/troubleshooting.md#files-of-a-store-were-deleted";
 constexpr char kRejection[] = "docs/pair/troubleshooting.md#the-nodes-reject-each-other";
 constexpr char kOptions[] = "docs/pair/troubleshooting.md#the-options-differ";
 constexpr char kSecret[] = "docs/pair/troubleshooting.md#a-host-trusts-an-old-secret";
@@ -245,6 +246,7 @@ class FindingSearch {
   explicit FindingSearch(const ClusterPicture* cluster) : cluster_(*cluster) {}
 
   std::vector<Verdict::Finding> Run() && {
+    FindDeletedFiles();
     ForEachAnswer(&FindingSearch::FindLoss);
     ForEachAnswer(&FindingSearch::FindUnfinishedRestore);
     if (has_unfinished_restore_) return std::move(findings_);
@@ -286,6 +288,22 @@ class FindingSearch {
     finding.advice = WithSection(finding.advice, section);
     if (std::ranges::count(findings_, finding.text, &Verdict::Finding::text) == 0)
       findings_.push_back(std::move(finding));
+  }
+
+  // Most other advice leads to a restart, so this finding comes first.
+  void FindDeletedFiles() {
+    NodeNames names;
+    for (const kv::v1::StatusResponse* status : cluster_.answers()) {
+      if (status->files_deleted()) names.insert(status->node_id());
+    }
+    for (const Report& report : cluster_.reports()) {
+      if (report.peer->files_deleted() && cluster_.AnswerOf(report.to) == nullptr) names.insert(report.to);
+    }
+    if (names.empty()) return;
+    Add(section::kDeletion,
+        {absl::StrCat(WithVerb(names, "has no copy on its disk", "have no copy on their disks"),
+                      ", because files of the store were deleted, so save a snapshot before any restart"),
+         absl::StrCat("At the host of ", *names.begin(), ", run 'lamppost snapshot save ~/last.snapshot'.")});
   }
 
   void FindLoss(const kv::v1::StatusResponse& status) {
@@ -536,20 +554,38 @@ class FindingSearch {
                            secrets.Advice(), Verdict::Level::kNeedsAttention});
   }
 
+  // A removed node is meant to take no backups.
   void FindLateBackup(const kv::v1::StatusResponse& status) {
     const kv::v1::BackupStatus& backup = status.backup();
-    if (!backup.failed() && !backup.overdue()) return;
     const std::string& id = status.node_id();
+    if (status.removed()) return;
+    if (backup.failed() || backup.overdue()) {
+      Add(section::kBackup,
+          {backup.failed()      ? absl::StrCat("the latest backup of ", id, " has failed")
+           : backup.has_saved() ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ",
+                                               BackupTime(backup), ")")
+                                : absl::StrCat("the first backup of ", id, " is overdue"),
+           absl::StrCat("At the host of ", id, ", ", StepBeforeBackup(backup),
+                        ", and then run 'systemctl start lamppost-backup'."),
+           Verdict::Level::kNeedsAttention});
+    }
+    if (backup.missing_bytes() == 0) return;
     Add(section::kBackup,
-        {backup.failed() ? absl::StrCat("the latest backup of ", id, " has failed")
-         : backup.has_saved()
-             ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ", BackupTime(backup), ")")
-             : absl::StrCat("the first backup of ", id, " is overdue"),
-         absl::StrCat("At the host of ", id,
-                      backup.failed() ? ", read 'journalctl -u lamppost-backup', correct the cause"
-                                      : ", run 'systemctl enable --now lamppost-backup.timer'",
-                      ", and then run 'systemctl start lamppost-backup'."),
-         Verdict::Level::kNeedsAttention});
+        {absl::StrCat("the next backup of ", id, " may not fit on its disk"),
+         absl::StrCat("At the host of ", id, ", ", StepToMakeRoom(backup), "."), Verdict::Level::kSafe});
+  }
+
+  static std::string StepToMakeRoom(const kv::v1::BackupStatus& backup) {
+    return absl::StrCat("enlarge the volume of the backups by ", RoundedByteSize(backup.missing_bytes()),
+                        " or more, or move old backups away and lower LAMPPOST_BACKUP_KEEP");
+  }
+
+  static std::string StepBeforeBackup(const kv::v1::BackupStatus& backup) {
+    if (backup.refused())
+      return "wait until the node serves or is in sync, because it saves no outdated data";
+    if (backup.missing_bytes() > 0) return StepToMakeRoom(backup);
+    return backup.failed() ? "read 'journalctl -u lamppost-backup', correct the cause"
+                           : "run 'systemctl enable --now lamppost-backup.timer'";
   }
 
   void FindWarnings(const kv::v1::StatusResponse& status) {

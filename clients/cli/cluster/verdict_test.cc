@@ -47,6 +47,24 @@ TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
             "Not served: the disk of A is full; A does not serve.");
 }
 
+TEST_F(VerdictTest, CountsNoCopyAtANodeWithDeletedFilesEvenIfOnlyItsPeerAnswers) {
+  const Verdict verdict = JudgeCluster({Answer('A', "B", in_sync_, "impaired: true files_deleted: true")});
+  EXPECT_EQ(
+      verdict.sentence,
+      "Served, but not safe: B has no copy on its disk, because files of the store were deleted, so save a "
+      "snapshot before any restart; A serves.");
+  EXPECT_THAT(NextStep(verdict), ::testing::StartsWith("At the host of B, run 'lamppost snapshot save"));
+}
+
+TEST_F(VerdictTest, AdviceForAFailedBackupFollowsItsCause) {
+  const auto advice_for = [](const std::string& backup) {
+    return NextStep(JudgeCluster({Answer('A', "", "backup { failed: true " + backup + " }")}));
+  };
+  EXPECT_THAT(advice_for(""), ::testing::HasSubstr("journalctl"));
+  EXPECT_THAT(advice_for("missing_bytes: 1"), ::testing::HasSubstr("enlarge the volume"));
+  EXPECT_THAT(advice_for("refused: true"), ::testing::HasSubstr("wait until the node serves or is in sync"));
+}
+
 TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
   const Verdict verdict = JudgeCluster({Answer('A', "B", "", absl::StrCat(kLost, "given_up: true"))});
   EXPECT_EQ(verdict.sentence,

@@ -30,7 +30,8 @@ class ProcessGroup {
 
   // Finds the program in PATH, and starts it with these blocked signals. Returns 0 or an error number. Call
   // it once, and the other methods only after it has succeeded.
-  // REQUIRES: all threads block SIGTSTP and SIGTTOU, and SIGINT unless it is ignored.
+  // REQUIRES: this thread blocks SIGTSTP and SIGTTOU. To outlive Ctrl-Z and Ctrl-C, all threads must block
+  // SIGTSTP, and SIGINT unless it is ignored.
   int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
 
   void Signal(int signal);

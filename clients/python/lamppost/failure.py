@@ -22,7 +22,8 @@ REQUEST_STORE_MISMATCH = "REQUEST_STORE_MISMATCH"
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
 # These reasons concern one server, so that another one can help at once.
-_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "FILLING", "NOT_A_MEMBER", "NO_PRIMARY")
+_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "FILLING", "NOT_A_MEMBER", "NO_PRIMARY",
+              "FILES_DELETED")
 # Only a node of a pair gives these reasons.
 _FROM_PAIR = ("NO_PRIMARY", "PRIMARY_LOST", "OUTCOME_UNKNOWN")
 # A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those

@@ -760,12 +760,14 @@ void Driver::CheckDisk() {
   next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
   next_disk_check_ms_ = MonotonicMs() + kDiskCheckMs;
   if (options_.data_directory.empty()) return;
-  const absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
+  const bool are_files_deleted = options_.are_files_deleted && options_.are_files_deleted();
+  absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
+  if (!free_bytes.ok() && are_files_deleted) free_bytes = meter_.disk_free_bytes.load();
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
   const bool was_full = node_->is_disk_full();
-  node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes});
+  node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes, are_files_deleted});
   if (node_->is_disk_full() == was_full) return;
   Log(was_full ? LogLevel::kInfo : LogLevel::kError,
       was_full ? "the disk has free space again: accepting writes"

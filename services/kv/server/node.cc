@@ -23,6 +23,7 @@
 #include "services/kv/server/monitoring/backup_metrics.h"
 #include "services/kv/server/peer_file.h"
 #include "services/kv/snapshot/backup_folder.h"
+#include "services/kv/snapshot/backup_room.h"
 #include "services/security/secret.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
@@ -89,6 +90,12 @@ v1::WriteRefusal WriteRefusalOf(const absl::Status& error) {
 // The table files include replaced versions, and the estimate includes the latest writes.
 uint64_t StoreBytes(const RocksDbStorage& storage) {
   return std::max(storage.Facts().table_file_bytes, storage.EstimatedDataBytes());
+}
+
+// A snapshot is not compressed, and has no replaced versions. So the size of the store says little about it.
+uint64_t EstimateSnapshotBytes(const Replica& replica) {
+  return replica.evictor().live_bytes() + replica.data_state().tombstones * LiveBytesOf(0, 0) +
+         replica.ledger().bytes();
 }
 
 // Returns how far the peer is behind this node, in counters.
@@ -220,12 +227,6 @@ std::string AccessFileOf(const security::Gate* gate) {
   std::string text;
   for (const auto& [name, user] : policy->access()->users()) absl::StrAppend(&text, user.Text(), "\n");
   return text;
-}
-
-void FillBackup(const BackupState& state, v1::BackupStatus* backup) {
-  if (state.saved) backup->mutable_saved()->set_seconds(absl::ToUnixSeconds(*state.saved));
-  backup->set_overdue(state.is_overdue);
-  backup->set_failed(state.has_failed);
 }
 
 // On Linux, a directory in memory that every process can use.
@@ -437,6 +438,7 @@ absl::Status Node::Open() {
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
+  driver_options.are_files_deleted = [this] { return AreFilesDeleted(); };
   driver_options.on_key_changes = [this](absl::Span<const KeyChange> changes) {
     if (redis_server_ != nullptr) redis_server_->OnKeyChanges(changes);
   };
@@ -489,7 +491,7 @@ absl::Status Node::Serve() {
       [this](const Identity& caller, const OwedWrites& owed) { return CheckCanVouch(caller, owed); });
   SnapshotCallsOptions snapshots;
   snapshots.cluster = settings_.cluster;
-  snapshots.estimate_bytes = [this] { return storage_->EstimatedDataBytes(); };
+  snapshots.estimate_bytes = [this] { return snapshot_bytes_.load(); };
   snapshots.users = [this] { return AccessFileOf(UsersGate()); };
   snapshot_calls_ =
       std::make_unique<SnapshotCalls>(std::move(snapshots), node_context_.get(), storage_.get());
@@ -740,6 +742,7 @@ void Node::Poll(uint64_t now_ms) {
   ObserveActivity(now_ms);
   const uint64_t counter = raw_node_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
+  snapshot_bytes_ = EstimateSnapshotBytes(*replica_);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
@@ -806,6 +809,13 @@ void Node::PollDamage(uint64_t now_ms) {
   constexpr uint64_t kScrubPauseMs = 10'000;
   constexpr uint64_t kHandOverMsMax = 30'000;
   UpdateDelivery();
+  if (AreFilesDeleted() && !shared_settings_->Own()->files_deleted()) {
+    shared_settings_->NoteFilesDeleted();
+    Log(LogLevel::kError,
+        "files of the store were deleted or moved, so a restart can lose its data; the node rejects writes. "
+        "Run 'lamppost snapshot save' before any restart, and follow 'lamppost health'",
+        {{"data_dir", storage_->directory()}});
+  }
   if (now_ms >= next_scrub_ms_ && suspects_damage_.exchange(false)) {
     next_scrub_ms_ = now_ms + kScrubPauseMs;
     scrubber_->Request([](const absl::Status&) {});
@@ -855,6 +865,7 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
   }
   if (absl::Status status = replica_->CheckCanFill(caller); !status.ok()) return status;
   if (absl::Status status = damage(); !status.ok()) return status;
+  if (AreFilesDeleted()) return refuse(reasons::kFilesDeleted, "files of its store were deleted");
   if (!owed.AreHeldBy(replica_->me(), replica_->version_vector()))
     return refuse(reasons::kMemberNotInSync, "it lacks writes of the damaged store");
   if (owed.may_be_incomplete && failover_ && failover_->status().primary != settings_.node_id) {
@@ -879,20 +890,46 @@ bool Node::IsQuiet(uint64_t ms) const {
   return UnixMs() + ms < replica_->FirstExpiryUnixMs();
 }
 
+// Reads the disk, so it must not run on the driver's thread. A store whose files are deleted does not
+// compact.
+void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
+  const RocksDbFacts store = storage_->Facts();
+  const uint64_t room_bytes = RoomOfNode(
+      AreFilesDeleted() ? 0 : store.table_file_bytes + store.memtable_bytes, settings_.disk_reserve_bytes);
+  if (const std::optional<DiskSample> sample = SampleDisk(storage_->directory())) {
+    v1::DiskStatus* const disk = response->mutable_disk();
+    disk->set_device(sample->device);
+    disk->set_capacity_bytes(sample->capacity_bytes);
+    disk->set_free_bytes(sample->free_bytes);
+    disk->set_needed_bytes(room_bytes);
+  }
+  const std::optional<BackupState> state = ReadBackupState(settings_.backup_directory, absl::Now());
+  if (!state) return;
+  v1::BackupStatus* const backup = response->mutable_backup();
+  if (state->saved) backup->mutable_saved()->set_seconds(absl::ToUnixSeconds(*state->saved));
+  backup->set_overdue(state->is_overdue);
+  backup->set_failed(state->has_failed);
+  backup->set_missing_bytes(
+      MissingBackupBytes(settings_.backup_directory, snapshot_bytes_, storage_->directory(), room_bytes));
+}
+
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
+  v1::StatusResponse of_disk;
+  FillDiskAndBackup(&of_disk);
   const security::Secrets secrets = tls_ == nullptr ? security::Secrets() : tls_->secrets();
   std::vector<std::string> witnessed;
   if (settings_.is_witness && secrets.size() > 1) witnessed = WitnessedClusterIds(*storage_);
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
-          store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()),
-          backup = ReadBackupState(settings_.backup_directory, absl::Now()),
+          store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
           with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));
     for (const std::string& path : set_aside) response->add_set_aside(path);
-    if (backup) FillBackup(*backup, response->mutable_backup());
+    response->MergeFrom(of_disk);
+    if (response->has_backup())
+      response->mutable_backup()->set_refused(!CheckNotOutdated(*replica_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
       if (peer.health() != v1::HEALTH_UNREACHABLE) shared_settings_->FillPeer(&peer);
     }
@@ -914,6 +951,7 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
     response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
   }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
+  response->set_files_deleted(AreFilesDeleted());
   if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
   if (settings_.redis) FillRedis(*replica_, response->mutable_redis());
   JudgeHealth(response);

@@ -108,6 +108,9 @@ class Node : private Outbox {
   void UpdateHealth();
   // As Scrubber::damage.
   absl::Status damage() const { return scrubber_->damage(); }
+  // As in RocksDbStorage. Call CheckFiles about once a second.
+  void CheckFiles() { storage_->CheckFiles(); }
+  bool AreFilesDeleted() const { return storage_->AreFilesDeleted(); }
   // As of the driver's latest poll.
   Delivery delivery() const;
   // Rejects writes from the first call on. Returns true once a peer has all writes, or none is receiving
@@ -130,6 +133,7 @@ class Node : private Outbox {
   void CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials);
   void CreateRedisServer();
   absl::Status ServeMetrics();
+  void FillDiskAndBackup(v1::StatusResponse* response) const;
   void StopFailover();
   void DeliverOwnWrites();
   // Blocks until the condition holds on the driver's thread, but at most for this time and the drain time.
@@ -211,6 +215,7 @@ class Node : private Outbox {
   std::atomic<bool> is_draining_{false};
   std::atomic<bool> is_handing_over_{false};
   std::atomic<bool> has_handed_over_{false};
+  std::atomic<uint64_t> snapshot_bytes_{0};  // An estimate, as of the driver's latest poll.
   mutable absl::Mutex delivery_mutex_;
   Delivery delivery_ ABSL_GUARDED_BY(delivery_mutex_);
 };

@@ -264,6 +264,7 @@ Supervisor::Closing Supervisor::Serve() {
     // Suppose that the store has opened again for a peer that lacks its writes, and fails another commit.
     // Further attempts would not help.
     if (has_commit_met_damage_) return lacking_peer_ ? Closing::kForGood : Closing::kForNow;
+    if (node_->AreFilesDeleted()) continue;
     if (node_->damage().ok()) {
       if (earlier.has_stuck_peer)
         node_->SuspectDamage(absl::DataLossError("a peer needs data that the node cannot read"));
@@ -324,6 +325,7 @@ bool Supervisor::Wait(int ms) {
                     "the store is damaged; waiting for a peer that has its writes; see the log");
   } else {
     node_->UpdateHealth();
+    node_->CheckFiles();
   }
   is_signalled_ = signals_->WaitOrWake(ms) == SignalWaiter::Woken::kBySignal;
   return !is_signalled_ && !has_failed_;

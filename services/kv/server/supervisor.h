@@ -5,6 +5,7 @@
 // decides:
 //
 // | the store                      | the node                                                            |
+// | is open, but has lost files    | keeps it open, because it may be the last copy                      |
 // | is open, stuck and owes writes | closes it for good                                                  |
 // | is open, and a peer vouches    | hands over its latest writes, and closes it                         |
 // | is open                        | serves the readable data, and asks again                            |
@@ -13,7 +14,7 @@
 // | was just closed, not for good  | opens it again                                                      |
 // | stays closed, or does not open | names the command for a rescue, and asks again                      |
 //
-// A node without a peer exits in place of the fourth and the last row.
+// A node without a peer exits in place of the fifth and the last row.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 #define LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 

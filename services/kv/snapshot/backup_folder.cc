@@ -67,6 +67,16 @@ std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::s
   return BackupsNamed(kWithKeys, folder, node_id);
 }
 
+std::vector<std::string> UnfinishedBackups(const std::string& folder) {
+  std::vector<std::string> paths;
+  for (const std::filesystem::path& path : FilesIn(folder)) {
+    const std::string name = path.filename();
+    if (name.substr(0, name.find('.')) == kIncomingBackupFile && path.extension() != kWithKeys)
+      paths.push_back(path);
+  }
+  return paths;
+}
+
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
                                         const std::string& newest, size_t keep) {
   std::vector<std::string> surplus = BackupsNamed(kWithoutKeys, folder, node_id);

@@ -4,6 +4,7 @@
 // |------------------------|-----------------------------------------------------------------------|
 // | TIME-ID.snapshot       | a backup of the node ID, from a time such as 2027-01-31T235959Z (UTC) |
 // | TIME-ID.empty.snapshot | a backup without keys of the application                              |
+// | incoming, incoming.*   | a backup that is being written, or whose process was killed           |
 // | FAILED                 | exists from a failed attempt until the next successful one            |
 //
 // The id lets two nodes copy their backups into one place at the same time. A name without it counts, too.
@@ -23,6 +24,7 @@
 namespace lamppost::kv {
 
 inline constexpr char kBackupFailedFile[] = "FAILED";
+inline constexpr char kIncomingBackupFile[] = "incoming";
 // A day, with two hours for the change to winter time and for the backup itself.
 inline constexpr absl::Duration kBackupOverdueAfter = absl::Hours(26);
 
@@ -38,6 +40,8 @@ std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time
 std::string BackupName(absl::Time time, const std::string& node_id, uint64_t keys);
 // Returns the paths of the backups with keys, the newest first.
 std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::string& node_id);
+// Returns the paths of the files that belong to no finished backup.
+std::vector<std::string> UnfinishedBackups(const std::string& folder);
 // Returns the paths of all backups except `newest`, and except the latest `keep` ones that have keys. So no
 // empty backup displaces one with data. Ignores files with other names.
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,

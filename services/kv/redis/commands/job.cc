@@ -106,7 +106,7 @@ std::string ErrorText(const absl::Status& status) {
   if (reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember ||
       absl::IsAborted(status))
     code = "LOADING";
-  if (reason == reasons::kDiskFull) code = "MISCONF";
+  if (reason == reasons::kDiskFull || reason == reasons::kFilesDeleted) code = "MISCONF";
   if (reason == reasons::kMaxmemoryReached) code = "OOM";
   return absl::StrCat(code, " ", status.message());
 }

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
@@ -22,8 +23,17 @@
 namespace lamppost::kv {
 namespace {
 
-// A restore takes the newest backup, so a node must not save data that it has reason to doubt.
-absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
+std::string NoSnapshot(absl::string_view why) {
+  return absl::StrCat(
+      "the node saves no snapshot: ", why,
+      "; follow 'lamppost health', or use 'snapshot save --as-is' if this disk is all that is left");
+}
+
+absl::Status RefuseSnapshotForNow(const char* reason, absl::string_view why) {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reason, NoSnapshot(why), 250);
+}
+
+absl::Status CheckComplete(const Replica& replica, NodeState state) {
   if (replica.IsFilling()) return CheckReady(Readiness::kFilling);
   // These nodes may hold writes that exist nowhere else.
   if (state == NodeState::kRemoved || state == NodeState::kDuplicate) return absl::OkStatus();
@@ -35,29 +45,55 @@ absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
   }
   if (known.size() >= replica.member_count() || replica.Converged()) return absl::OkStatus();
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
-                            "the node saves no snapshot: it has never received the data of all peers; use "
-                            "another node, or 'dump' for the keys of this one",
-                            1000);
+                            NoSnapshot("it has never received the data of all peers"), 1000);
+}
+
+absl::Status CheckCondition(v1::SnapshotCondition condition, const Replica& replica, const Driver& driver) {
+  if (condition == v1::SNAPSHOT_CONDITION_NONE) return absl::OkStatus();
+  absl::Status status = CheckComplete(replica, driver.state());
+  if (condition == v1::SNAPSHOT_CONDITION_CONFIRMED) return status;
+  status.Update(CheckNotOutdated(replica, driver));
+  if (!status.ok()) return status;
+  const std::optional<FailoverStatus> pair = driver.route().status();
+  if (pair && pair->freshness == Freshness::kAsking)
+    return RefuseSnapshotForNow(reasons::kStarting,
+                                "it has just started, and asks whether its data is current");
+  const bool serves = driver.state() == NodeState::kServing && (!pair || !pair->primary.empty());
+  if (condition == v1::SNAPSHOT_CONDITION_SERVING && !serves)
+    return RefuseSnapshotForNow(reasons::kNoPrimary,
+                                absl::StrCat(replica.options().node_id, " does not serve"));
+  return absl::OkStatus();
+}
+
+// Whether an undo is running, and will end without the help of an operator.
+bool IsUndoProceeding(const Replica& replica) {
+  return replica.IsUndoing() && replica.NextTimeoutMs() == 0;
 }
 
 // Returns how long a call waits from now on for its unconfirmed writes, or nothing if they will be confirmed
 // or undone without the help of an operator or of an absent node. A primary that can do neither stops
 // executing.
 std::optional<absl::Duration> PatienceOf(const Replica& replica, const Route& route) {
-  if (replica.IsUndoing() && replica.NextTimeoutMs() == 0) return std::nullopt;
+  if (IsUndoProceeding(replica)) return std::nullopt;
   if (route.kind == Route::Kind::kWait) return kStreamSessionWaitMax;  // So that a client gets the reason.
   if (route.kind == Route::Kind::kRefuse) return absl::ZeroDuration();
   return std::nullopt;
 }
 
-absl::Status CannotConfirm() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kNoPrimary,
-                            "the node saves no snapshot: it has unconfirmed writes that may still be undone; "
-                            "save the snapshot at the other node, or follow 'lamppost health'",
-                            250);
-}
-
 }  // namespace
+
+absl::Status CheckNotOutdated(const Replica& replica, const Driver& driver) {
+  if (replica.local_state().removed) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
+                     NoSnapshot("it was removed from the cluster, so its data is old"));
+  }
+  if (ErrorReason(replica.WriteRefusal().value_or(absl::OkStatus())) == reasons::kDuplicateNodeId)
+    return RefuseSnapshotForNow(reasons::kDuplicateNodeId, "another process has its node id");
+  const std::optional<FailoverStatus> pair = driver.route().status();
+  if (pair && pair->freshness == Freshness::kOutdated)
+    return RefuseSnapshotForNow(reasons::kWritesMissing, "it lacks acknowledged writes of its pair");
+  return absl::OkStatus();
+}
 
 // One Snapshot call. It checks the request, waits for the session, takes the snapshot, waits until its writes
 // are confirmed, and sends one message after the other. Each step starts when the previous step has ended, so
@@ -170,18 +206,21 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   // Runs on the driver's thread until the call has a confirmed snapshot. gRPC's threads do the rest.
   void Step(const Replica& replica) {
     if (taken_ && taken_->undos != replica.undos()) taken_.reset();
-    if (!taken_ && !replica.IsUndoing()) {
-      if (absl::Status status = CheckWorthSaving(replica, node_context_->driver()->state()); !status.ok())
-        return Fail(status);
+    const bool is_as_is = request_.condition() == v1::SNAPSHOT_CONDITION_NONE;
+    if (!taken_ && !(is_as_is ? IsUndoProceeding(replica) : replica.IsUndoing())) {
+      const absl::Status status = CheckCondition(request_.condition(), replica, *node_context_->driver());
+      if (!status.ok()) return Fail(status);
       taken_ = Take(replica);
     }
-    if (taken_ && taken_->last_counter < replica.FirstUnconfirmed()) return BeginSending();
+    if (taken_ && (is_as_is || taken_->last_counter < replica.FirstUnconfirmed())) return BeginSending();
     if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
     const std::optional<absl::Duration> patience =
         PatienceOf(replica, node_context_->driver()->route().route());
     const absl::Time now = absl::Now();
     refusal_due_ = patience ? std::min(refusal_due_, now + *patience) : absl::InfiniteFuture();
-    if (now >= refusal_due_) return Fail(CannotConfirm());
+    if (now >= refusal_due_)
+      return Fail(
+          RefuseSnapshotForNow(reasons::kNoPrimary, "it has unconfirmed writes that may still be undone"));
     if (!calls_->Postpone(this)) Fail(ShuttingDown());
   }
 

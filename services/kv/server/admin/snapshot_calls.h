@@ -18,6 +18,11 @@ namespace lamppost::kv {
 
 class SnapshotStream;
 
+// Fails if the node knows that it lacks acknowledged writes, or that it gets no new ones. A restore takes the
+// newest backup, so such a node must not save one. FAILED_PRECONDITION: NODE_REMOVED. UNAVAILABLE:
+// DUPLICATE_NODE_ID, WRITES_MISSING. Driver thread only.
+absl::Status CheckNotOutdated(const Replica& replica, const Driver& driver);
+
 struct SnapshotCallsOptions {
   std::string cluster;
   std::function<uint64_t()> estimate_bytes;  // Returns the approximate size of a snapshot. Thread-safe.
@@ -40,7 +45,7 @@ struct SnapshotCallsOptions {
 //
 // The first message waits until the snapshot's writes have left the node's undo log. Later writes do not
 // delay it. After an undo, the call takes a new snapshot. The writes of the peer need no wait, because a node
-// undoes no write that its peer has stored.
+// undoes no write that its peer has stored. SNAPSHOT_CONDITION_NONE skips this wait.
 //
 // Thread-safe.
 class SnapshotCalls {

@@ -85,6 +85,13 @@ void SharedSettings::FillPeer(v1::PeerStatus* peer) {
   if (found == of_peers_.end()) return;
   for (const std::string& text : DescribeDifferences(*Own(), found->second)) peer->add_differences(text);
   *peer->mutable_secret_tags() = found->second.secret_tags();
+  peer->set_files_deleted(found->second.files_deleted());
+}
+
+void SharedSettings::NoteFilesDeleted() {
+  auto own = std::make_shared<v1::ShareSettingsRequest>(*own_);
+  own->set_files_deleted(true);
+  own_ = std::move(own);
 }
 
 absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context, const grpc::ByteBuffer& in,

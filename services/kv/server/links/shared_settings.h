@@ -42,7 +42,9 @@ class SharedSettings {
 
   // Returns the same object for as long as the settings stay the same.
   const std::shared_ptr<const v1::ShareSettingsRequest>& Own();
-  // Adds the differences and the secrets of the peer, once it has sent its settings.
+  // From now on, the settings tell the peers that files of this node's store were deleted.
+  void NoteFilesDeleted();
+  // Adds the differences, the secrets and the deleted files of the peer, once it has sent its settings.
   void FillPeer(v1::PeerStatus* peer);
 
   // Serves ReplicationService.ShareSettings. Ignores a sender that is no member.

@@ -47,13 +47,14 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
       .AddOneOf(EnumWord(status.state()),
                 {"deciding", "filling", "catching_up", "joining", "serving", "unresponsive", "disk_full",
-                 "damaged", "duplicate", "not_a_member", "removed"},
+                 "damaged", "duplicate", "files_deleted", "not_a_member", "removed"},
                 "state")
       .MoveTo(families);
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
                       "1 while writes are rejected for this reason.")
       .AddOneOf(EnumReason(status.write_refusal()),
-                {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId},
+                {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId,
+                 reasons::kFilesDeleted},
                 "reason")
       .MoveTo(families);
   AddGauge(families, "lamppost_kv_converged", "1 if all members are connected and have equal data.",
