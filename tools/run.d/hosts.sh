@@ -43,7 +43,7 @@ LAMPPOST_PACKAGE=$(realpath "$PACKAGE")
 version=$(dpkg-deb -f "$PACKAGE" Version | tr '~' -)
 LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-$(uname -m).tar.gz
 export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE
-[ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test recovery_test image_test \
+[ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test recovery_test backup_test image_test \
   cluster_test operations_test tls_test ec2_test abuse_test
 if [[ $* == *image_test* ]]; then
   find_compose || true # The test reports the reason.
