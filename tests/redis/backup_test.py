@@ -201,6 +201,8 @@ class DeletedFilesTest(SnapshotTest):
         self.assertRegex(health_of(b), "^Served, but not safe: A has no copy on its disk.*before any restart; B serves")
         wait_for("B to know", lambda: b.post(STATUS)["peers"][0].get("filesDeleted"))
         fill(b, "after")
+        wait_for("A to run out of room", lambda: fill(b, "more") or b.roles().in_sync == {"B"})
+        wait_for("B to name the cause", lambda: "A has no copy on its disk" in health_of(b))
         b.call("RPUSH", "jobs", "second")
         wait_for("B's directory to be gone", lambda: remove(b.data))
         wait_for("B to notice", lambda: "Not served: A and B have no copy on their disks" in health_of(b))
@@ -208,5 +210,5 @@ class DeletedFilesTest(SnapshotTest):
         for node in nodes:
             self.assertEqual(self.saved_jobs(node), [b"first", b"second"])
         b.kill()
-        self.assertEqual(self.saved_jobs(a)[0], b"first")
+        self.assertEqual(self.saved_jobs(a), [b"first"])
         a.assert_running()

@@ -98,6 +98,14 @@ uint64_t EstimateSnapshotBytes(const Replica& replica) {
          replica.ledger().bytes();
 }
 
+// Whether the peer answers, and rejects this node's writes only because it cannot store them.
+bool LacksRoom(const Replica& replica, const v1::PeerStatus& status) {
+  return status.state() == v1::PEER_STATE_REFUSED &&
+         std::ranges::any_of(replica.peers(), [&](const Peer& peer) {
+           return peer.node_id() == status.node_id() && peer.last_refusal() == Refusal::kStorage;
+         });
+}
+
 // Returns how far the peer is behind this node, in counters.
 uint64_t LagOf(const Peer& peer, const Replica& replica) {
   uint64_t lag = 0;
@@ -931,7 +939,8 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     if (response->has_backup())
       response->mutable_backup()->set_refused(!CheckNotOutdated(*replica_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
-      if (peer.health() != v1::HEALTH_UNREACHABLE) shared_settings_->FillPeer(&peer);
+      if (peer.health() != v1::HEALTH_UNREACHABLE || LacksRoom(*replica_, peer))
+        shared_settings_->FillPeer(&peer);
     }
     for (const security::Secret& secret : secrets) response->add_secret_tags(secret.Tag());
     for (const std::string& id : witnessed) response->add_witnessed_cluster_ids(id);
