@@ -706,6 +706,10 @@ bool RocksDbStorage::AreFilesDeleted() const {
   return !files_->is_intact();
 }
 
+std::string RocksDbStorage::LastingPath() const {
+  return files_->LastingPath();
+}
+
 void RocksDbStorage::StopCompactions() {
   if (are_compactions_stopped_.exchange(true)) return;
   db_->SetOptions({{"disable_auto_compactions", "true"}}).PermitUncheckedError();

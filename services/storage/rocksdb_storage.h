@@ -172,11 +172,13 @@ class RocksDbStorage : public Storage {
   // for them. Thread-safe.
   void StopCompactions();
 
-  // Looks for files of the store that were deleted, moved or replaced. Reads and commits then still work, but
-  // the store may not open again; see store_files.h. Thread-safe.
+  // Looks for files of the store that were deleted or changed. Reads and commits then still work, but the
+  // store may not open again; see store_files.h. Thread-safe.
   void CheckFiles();
   // Whether CheckFiles or an access has found such a file. Never becomes false again. Does not block.
   bool AreFilesDeleted() const;
+  // For questions about the store's disk. Unlike directory(), it stays valid after a deletion.
+  std::string LastingPath() const;
 
   // As Compactor::CheckSpace. Once files are deleted, the store has room for only two further memtables.
   // Committing thread only.

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 
@@ -45,6 +46,20 @@ bool LeadsElsewhere(int folder_fd, const std::string& path, int fd) {
   return fd >= 0 && fstat(fd, &held) == 0 && (found.st_dev != held.st_dev || found.st_ino != held.st_ino);
 }
 
+bool IsTableName(absl::string_view name) {
+  return absl::EndsWith(name, ".sst");
+}
+
+// Suppose that a log is emptied. RocksDB's next write restores its size, but leaves zeros at its start.
+bool HasAnotherStart(int fd, std::string* start) {
+  constexpr size_t kStartBytes = 16;
+  char bytes[kStartBytes];
+  const ssize_t size = pread(fd, bytes, sizeof bytes, 0);
+  if (size < 0) return false;
+  const std::string earlier = std::exchange(*start, std::string(bytes, static_cast<size_t>(size)));
+  return !absl::StartsWith(*start, earlier);
+}
+
 void CloseIfOpen(int fd) {
   if (fd >= 0) close(fd);
 }
@@ -73,7 +88,7 @@ bool StoreFiles::Hold(const std::string& name, int flags) {
   CloseIfOpen(Release(name));
   int fd = openat(directory_fd_, name.c_str(), flags | O_RDONLY | O_NONBLOCK | O_CLOEXEC, kStoreFileMode);
   if (fd < 0) return false;
-  if (descriptors_ >= descriptors_max_ && is_intact()) close(std::exchange(fd, -1));
+  if (descriptors_ >= descriptors_max_ && is_intact() && IsTableName(name)) close(std::exchange(fd, -1));
   if (fd >= 0) ++descriptors_;
   files_[name] = {fd, !is_intact()};
   return true;
@@ -108,12 +123,34 @@ void StoreFiles::InspectDirectory() {
 void StoreFiles::InspectFile(const std::string& name) {
   const auto file = files_.find(name);
   if (condition_ == Condition::kBroken || file == files_.end() || !IsNeededForStart(name)) return;
-  if (LeadsElsewhere(directory_fd_, name, file->second.fd)) condition_ = Condition::kBroken;
+  // A changed table is damage, which its checksums reveal.
+  if (LeadsElsewhere(directory_fd_, name, file->second.fd) ||
+      (!IsTableName(name) && HasAnotherStart(file->second.fd, &file->second.start)))
+    condition_ = Condition::kBroken;
 }
 
 void StoreFiles::InspectAll() {
   InspectDirectory();
   for (const auto& [name, file] : files_) InspectFile(name);
+  if (!is_intact()) ReserveRoomForLogs();
+}
+
+// The node stops storing writes once it notices a full disk. This room lasts until then, and for its own
+// small records afterwards.
+void StoreFiles::ReserveRoomForLogs() {
+  constexpr off_t kRoomBytes = off_t{8} << 20;
+  for (const auto& [name, file] : files_) {
+    struct stat info {};
+    if (!absl::EndsWith(name, ".log") || fstat(file.fd, &info) != 0) continue;
+    const int fd = open(PathOfDescriptor(file.fd).c_str(), O_WRONLY | O_CLOEXEC);
+    [[maybe_unused]] const int result = fallocate(fd, FALLOC_FL_KEEP_SIZE, info.st_size, kRoomBytes);
+    CloseIfOpen(fd);
+  }
+}
+
+std::string StoreFiles::LastingPath() const {
+  const std::string path = PathOfDescriptor(directory_fd_);
+  return access(path.c_str(), F_OK) == 0 ? path : directory_;
 }
 
 void StoreFiles::Check() {

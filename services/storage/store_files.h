@@ -1,4 +1,4 @@
-// Keeps an open store usable after another program has deleted, moved or replaced its files.
+// Keeps an open store usable after another program has deleted, moved, replaced or emptied its files.
 //
 // RocksDB opens and creates files by their paths, and rejects all further writes once that fails. So this
 // file system holds a descriptor of the directory, and one of each file of the store.
@@ -8,7 +8,8 @@
 // | has moved with its folder  | are opened by descriptors | go into that folder, so the store stays whole    |
 // | has lost or changed a file | the same; none is deleted | have no name; without a folder, they take memory |
 //
-// A store never returns to an earlier row. In the last two, no file of another store is touched.
+// A store never returns to an earlier row. In the last two, no file of another store is touched, and
+// the logs keep some room ahead of them, because a commit that meets a full disk would end the process.
 //
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_STORAGE_STORE_FILES_H_
@@ -31,7 +32,7 @@ namespace lamppost::kv {
 
 class StoreFiles : public rocksdb::FileSystemWrapper {
  public:
-  // Create it before RocksDB opens the directory. A file beyond descriptors_max is only watched, so it is
+  // Create it before RocksDB opens the directory. A table beyond descriptors_max is only watched, so it is
   // unreadable after its deletion unless RocksDB has it open.
   StoreFiles(std::string directory, size_t descriptors_max);
   ~StoreFiles() override;
@@ -42,6 +43,8 @@ class StoreFiles : public rocksdb::FileSystemWrapper {
   void CheckUnlessBusy();
   // As of the latest check, or the latest file that RocksDB has opened. Does not block.
   bool is_intact() const { return condition_ == Condition::kIntact; }
+  // Returns a path that leads to the store's directory even after its deletion, as long as this object lives.
+  std::string LastingPath() const;
   // The size of the files that were created since the store ceased to be intact.
   uint64_t LaterBytes() const;
   // Call it before a compaction creates this file. That fails unless the store is intact, because a
@@ -64,7 +67,8 @@ class StoreFiles : public rocksdb::FileSystemWrapper {
   enum class Condition { kIntact, kMoved, kBroken };  // The rows of the table.
   struct File {
     int fd = -1;
-    bool is_later = false;  // See LaterBytes.
+    bool is_later = false;   // See LaterBytes.
+    std::string start = {};  // Of a log or a MANIFEST: its first bytes, as far as they have been seen.
   };
   using Opener = absl::FunctionRef<rocksdb::IOStatus(const std::string& path)>;
 
@@ -77,6 +81,7 @@ class StoreFiles : public rocksdb::FileSystemWrapper {
   void InspectDirectory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void InspectFile(const std::string& name) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void InspectAll() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ReserveRoomForLogs() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::string PathInFolder(const std::string& name) const;
   std::string PathToOpen(const std::string& name) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

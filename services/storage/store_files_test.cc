@@ -1,5 +1,8 @@
 // Tests of an open RocksDbStorage whose files another program deletes, moves or replaces.
+#include "services/storage/store_files.h"
+
 #include <filesystem>
+#include <fstream>
 #include <memory>
 #include <random>
 #include <string>
@@ -108,6 +111,25 @@ TEST_F(StoreFilesTest, KeepsAMovedStoreWholeAndLeavesItsSuccessorAlone) {
   std::filesystem::rename(folder_ + "/moved", directory_);
   Open();
   ExpectAllKeys();
+}
+
+TEST(EmptiedLogTest, IsNoticedAlsoAfterTheNextWriteHasRestoredItsSize) {
+  const std::string directory = ::testing::TempDir() + "/emptied_log";
+  const std::string path = directory + "/000004.log";
+  std::filesystem::create_directories(directory);
+  for (const bool writes_again : {false, true}) {
+    std::ofstream log(path);
+    StoreFiles files(directory, /*descriptors_max=*/0);
+    for (const char* record : {"first", "second"}) {
+      log << record << std::flush;
+      files.Check();
+    }
+    EXPECT_TRUE(files.is_intact());
+    std::filesystem::resize_file(path, 0);
+    if (writes_again) log << "third" << std::flush;
+    files.Check();
+    EXPECT_FALSE(files.is_intact());
+  }
 }
 
 }  // namespace

@@ -31,6 +31,11 @@ def health_of(node):
     return node.cli("health", exit_codes=VERDICTS)
 
 
+def remove(folder):
+    shutil.rmtree(folder, ignore_errors=True)  # The node may just create or delete a file.
+    return not folder.exists()
+
+
 class SnapshotTest(ServerTest):
     def jobs_in(self, snapshot):
         with RedisNode("R") as restored:
@@ -122,6 +127,16 @@ class OutdatedTest(SnapshotTest):
         wait_for("the force", lambda: run(b.address, "hand-over", "--force", "B", "--yes").returncode == 0)
         b.cli("snapshot", "rotate", self.folder())
 
+    def test_node_that_is_forced_to_begin_empty_takes_backups_alone(self):
+        a, b, _, _ = self.enterContext(three_hosts())
+        a.kill()
+        b.empty_disk()
+        b.start()
+        wait_for("the force", lambda: run(b.address, "hand-over", "--force", "B", "--yes").returncode == 0)
+        b.call("RPUSH", "jobs", "new")
+        b.cli("snapshot", "rotate", self.folder())
+        self.assertEqual(self.saved_jobs(b), [b"new"])
+
     def test_removed_node_takes_no_backup_from_its_start_on(self):
         a, b = nodes = self.start_pair()
         make_primary(b, nodes)
@@ -136,6 +151,22 @@ class RoomTest(SnapshotTest):
     def mount(self, folder, disk_bytes, flags=0):
         assert LIBC.mount(b"test", bytes(folder), b"tmpfs", flags, b"size=%d" % disk_bytes) == 0
 
+    def setUp(self):
+        all_private = 0x44000
+        enter_namespace(NEW_MOUNTS)
+        assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
+
+    def leave_free(self, disk, free_bytes):
+        remount = 32
+        self.mount(disk, shutil.disk_usage(disk).used + free_bytes, remount)
+
+    def node_on(self, disk, *options):
+        node = self.enterContext(RedisNode("A", *options))
+        node.data.symlink_to(disk / "data")
+        (disk / "data").mkdir()
+        start(node)
+        return node
+
     def small_disk(self, disk_bytes):
         folder = self.folder()
         self.mount(folder, disk_bytes)
@@ -143,30 +174,20 @@ class RoomTest(SnapshotTest):
         return folder
 
     def test_backup_fails_before_it_takes_the_room_of_its_node(self):
-        all_private = 0x44000
-        enter_namespace(NEW_MOUNTS)
-        assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
         disk, other = self.small_disk(200 * MIB), self.small_disk(24 * MIB)
         backups = disk / "backups"
         backups.mkdir()
-        node = self.enterContext(RedisNode("A", "--backup-dir", backups, "--disk-reserve-bytes", 8 * MIB))
-        node.data.symlink_to(disk / "data")
-        (disk / "data").mkdir()
-        start(node)
+        node = self.node_on(disk, "--backup-dir", backups, "--disk-reserve-bytes", 8 * MIB)
         for number in range(20):
             node.call("SET", number, os.urandom(MIB))
         node.cli("snapshot", "rotate", backups, "--keep", 1)
         earlier = list(backups.iterdir())
         self.assertNotIn("next backup", node.cli("status"))
 
-        def leave_free(free_bytes):
-            remount = 32
-            self.mount(disk, shutil.disk_usage(disk).used + free_bytes, remount)
-
         room_bytes = int(node.json("status")["disk"]["needed_bytes"])
-        leave_free(room_bytes + 22 * MIB)
+        self.leave_free(disk, room_bytes + 22 * MIB)
         self.assertIn("however, the next backup of A may not fit", health_of(node))
-        leave_free(room_bytes + 10 * MIB)
+        self.leave_free(disk, room_bytes + 10 * MIB)
         for words in ["rotate", backups, "--keep", "1"], ["save", disk / "mine"]:
             self.assertIn("the node A needs", run(node.address, "snapshot", *words).stderr)
         self.assertCountEqual(backups.iterdir(), [*earlier, backups / "FAILED"])
@@ -174,10 +195,32 @@ class RoomTest(SnapshotTest):
         self.assertEqual(node.call("SET", "order", 1), "OK")
         node.cli("snapshot", "rotate", other)
 
-        leave_free(room_bytes + 24 * MIB)
+        self.leave_free(disk, room_bytes + 24 * MIB)
         endless_copy = f"while head -c 100000 $1; do sleep 0.01; done >{disk}/copy"
         self.assertIn("runs out of room", run(node.address, "snapshot", "rotate", backups, "--keep", "9", "--command",
                                               endless_copy).stderr)
+
+    def test_backup_leaves_room_for_a_named_node_that_is_down(self):
+        disk, node = self.small_disk(100 * MIB), self.enterContext(RedisNode("B"))
+        start(node)
+        node.cli("snapshot", "rotate", disk)
+        self.assertIn("the silent node at 127.0.0.1:1 possibly needs",
+                      run(f"{node.address},127.0.0.1:1", "snapshot", "rotate", disk).stderr)
+
+    def test_last_copy_survives_a_full_disk_and_can_be_saved_on_a_short_one(self):
+        disk = self.small_disk(400 * MIB)
+        node = self.node_on(disk)
+        sessions = [("SET", f"{number:0200}", 1, "PX", 4000 + number) for number in range(3000)]
+        self.connect(node).pipeline("RPUSH jobs first", *sessions)
+        wait_for("the directory to be gone", lambda: remove(disk / "data"))
+        wait_for("A to notice", lambda: node.post(STATUS).get("filesDeleted"))
+        self.leave_free(disk, 0)
+        wait_for("A to find its disk full", lambda: "diskFreeBytes" not in node.post(STATUS))
+        self.assertIn("the node A needs", run(node.address, "snapshot", "save", disk / "last").stderr)
+        wait_for("the keys to expire", lambda: node.call("EXISTS", f"{2999:0200}") == 0)
+        self.leave_free(disk, 20 * MIB)
+        node.cli("snapshot", "save", disk / "last")
+        self.assertEqual(self.jobs_in(disk / "last"), [b"first"])
 
 
 class DeletedFilesTest(SnapshotTest):
@@ -189,10 +232,6 @@ class DeletedFilesTest(SnapshotTest):
             client = self.connect(node)
             for number in range(40):
                 self.assertEqual(client.call("SET", f"{prefix}{number}", os.urandom(100_000)), "OK")
-
-        def remove(folder):
-            shutil.rmtree(folder, ignore_errors=True)  # The node may just create or delete a file.
-            return not folder.exists()
 
         a.call("RPUSH", "jobs", "first")
         fill(a, "before")

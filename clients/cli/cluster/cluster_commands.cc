@@ -703,7 +703,9 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   const std::string node_id = Printable(survivor.node_id());
   std::string contents;
   if (survivor.keys() == 0) {
-    contents = absl::StrCat(node_id, " has no keys, so it would serve an empty database.\n");
+    contents = absl::StrCat(node_id,
+                            " has no keys, so it would serve an empty database. If you can still read a lost "
+                            "store, rescue it before this force, which can begin a new cluster.\n");
   } else if (survivor.state() == kv::v1::NODE_STATE_FILLING) {
     contents =
         absl::StrCat(node_id,
@@ -715,8 +717,10 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
         "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.pair().loss().description()),
         ".\n", contents,
         "Afterwards, raise the counters from which your application takes its ids. If the lost store "
-        "turns up later, do not start a node with it; 'lamppost rescue' finds the writes that only it "
-        "has, but merges them only until a client writes.\n");
+        "turns up later, do not start a node with it; ",
+        survivor.keys() == 0 ? "'lamppost rescue --all' saves its keys in a file.\n"
+                             : "'lamppost rescue' finds the writes that only it has, but merges them only "
+                               "until a client writes.\n");
   }
   std::string warning = absl::StrCat(
       "Forcing ", node_id,

@@ -34,7 +34,7 @@ std::vector<Address> DiskGuard::Ask(const std::vector<Address>& nodes) {
   };
   for (size_t i = 0; i < nodes.size(); ++i) {
     if (!answers[i].ok() || !before || !after) continue;
-    answered_[nodes[i].HostPort()] = nodes[i];
+    answered_.insert(nodes[i].HostPort());
     const kv::v1::StatusResponse& status = answers[i].response;
     const kv::DiskSample disk = {status.disk().device(), status.disk().capacity_bytes(),
                                  status.disk().free_bytes()};
@@ -50,18 +50,14 @@ std::vector<Address> DiskGuard::Ask(const std::vector<Address>& nodes) {
 // A node that is down may delay each survey, so the surveys take at most a tenth of the time.
 void DiskGuard::Survey() {
   const absl::Time began = absl::Now();
-  if (answered_.empty()) {
-    std::vector<Address> further = Ask(context_->arguments().nodes);
-    std::erase_if(further, [this](const Address& node) { return answered_.contains(node.HostPort()); });
-    Ask(further);
-    next_survey_ = absl::Now() + (answered_.empty() ? 10 * (absl::Now() - began) : absl::ZeroDuration());
-  } else {
-    std::vector<Address> nodes;
-    for (const auto& [name, address] : answered_) nodes.push_back(address);
-    Ask(nodes);
-    next_survey_ = absl::Now() + 10 * (absl::Now() - began);
-  }
-  next_survey_ += absl::Milliseconds(100);
+  const std::vector<Address>& named = context_->arguments().nodes;
+  std::vector<Address> further = Ask(named);
+  std::erase_if(further, [&](const Address& node) {
+    return std::ranges::any_of(named,
+                               [&](const Address& each) { return each.HostPort() == node.HostPort(); });
+  });
+  Ask(further);
+  next_survey_ = absl::Now() + 10 * (absl::Now() - began) + absl::Milliseconds(100);
 }
 
 absl::Status DiskGuard::CheckRoomFor(uint64_t bytes) {
@@ -74,11 +70,14 @@ absl::Status DiskGuard::CheckRoomFor(uint64_t bytes) {
                      absl::StrCat("the backup does not fit: ", node, " needs ", RoundedByteSize(needed_bytes),
                                   " of free space on the same disk; make room there, or use another disk"));
   };
-  if (answered_.empty())
-    return check("a node that does not answer possibly", kv::RoomOfNode(UINT64_MAX, kUsualReserveBytes));
   absl::Status status;
   for (const auto& [node_id, needed_bytes] : needed_bytes_)
     status.Update(check("the node " + node_id, needed_bytes));
+  for (const Address& node : context_->arguments().nodes) {
+    if (answered_.contains(node.HostPort())) continue;
+    status.Update(check(absl::StrCat("the silent node at ", node.HostPort(), " possibly"),
+                        kv::RoomOfNode(UINT64_MAX, kUsualReserveBytes)));
+  }
   return status;
 }
 

@@ -1,8 +1,8 @@
 // Keeps a backup from taking the free space that a node on the same disk needs.
 //
 // The guard asks the nodes of --node, their peers and their witness which disks they have, and how much room
-// they need (services/kv/snapshot/backup_room.h). It repeats that regularly, because a store grows. Until a
-// node has answered, it assumes that the disk has a large store.
+// they need (services/kv/snapshot/backup_room.h). It repeats that regularly, because a store grows. Until
+// each node of --node has answered, it assumes that the disk has a large store.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_DISK_GUARD_H_
@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -42,7 +43,7 @@ class DiskGuard {
   Context* const context_;
   const int fd_;
   absl::Time next_survey_ = absl::InfinitePast();
-  std::map<std::string, Address> answered_;       // By host:port.
+  std::set<std::string> answered_;                // host:port.
   std::map<std::string, uint64_t> needed_bytes_;  // Of the nodes on this disk, by their id.
 };
 

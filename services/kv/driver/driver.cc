@@ -761,8 +761,7 @@ void Driver::CheckDisk() {
   next_disk_check_ms_ = MonotonicMs() + kDiskCheckMs;
   if (options_.data_directory.empty()) return;
   const bool are_files_deleted = options_.are_files_deleted && options_.are_files_deleted();
-  absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
-  if (!free_bytes.ok() && are_files_deleted) free_bytes = meter_.disk_free_bytes.load();
+  const absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;

@@ -348,7 +348,6 @@ std::optional<Address> AddressOf(const std::string& host, uint32_t port) {
 DriverOptions MakeDriverOptions(const Settings& settings) {
   DriverOptions options;
   options.has_redis_port = settings.redis.has_value();
-  options.data_directory = settings.data_directory;
   options.disk_reserve_bytes = settings.disk_reserve_bytes;
   options.queued_bytes_max = settings.queued_bytes_max;
   return options;
@@ -443,6 +442,7 @@ absl::Status Node::Open() {
   driver_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
+  driver_options.data_directory = storage_->LastingPath();
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
@@ -820,7 +820,8 @@ void Node::PollDamage(uint64_t now_ms) {
   if (AreFilesDeleted() && !shared_settings_->Own()->files_deleted()) {
     shared_settings_->NoteFilesDeleted();
     Log(LogLevel::kError,
-        "files of the store were deleted or moved, so a restart can lose its data; the node rejects writes. "
+        "files of the store were deleted or changed, so a restart can lose its data; the node rejects "
+        "writes. "
         "Run 'lamppost snapshot save' before any restart, and follow 'lamppost health'",
         {{"data_dir", storage_->directory()}});
   }
@@ -898,13 +899,15 @@ bool Node::IsQuiet(uint64_t ms) const {
   return UnixMs() + ms < replica_->FirstExpiryUnixMs();
 }
 
-// Reads the disk, so it must not run on the driver's thread. A store whose files are deleted does not
-// compact.
+// Reads the disk, so it must not run on the driver's thread. If files of the store are deleted, a snapshot
+// matters more than the node's reserve.
 void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
   const RocksDbFacts store = storage_->Facts();
-  const uint64_t room_bytes = RoomOfNode(
-      AreFilesDeleted() ? 0 : store.table_file_bytes + store.memtable_bytes, settings_.disk_reserve_bytes);
-  if (const std::optional<DiskSample> sample = SampleDisk(storage_->directory())) {
+  const uint64_t room_bytes = AreFilesDeleted() ? RoomOfNode(0, 0)
+                                                : RoomOfNode(store.table_file_bytes + store.memtable_bytes,
+                                                             settings_.disk_reserve_bytes);
+  const std::string directory = storage_->LastingPath();
+  if (const std::optional<DiskSample> sample = SampleDisk(directory)) {
     v1::DiskStatus* const disk = response->mutable_disk();
     disk->set_device(sample->device);
     disk->set_capacity_bytes(sample->capacity_bytes);
@@ -918,7 +921,7 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
   backup->set_overdue(state->is_overdue);
   backup->set_failed(state->has_failed);
   backup->set_missing_bytes(
-      MissingBackupBytes(settings_.backup_directory, snapshot_bytes_, storage_->directory(), room_bytes));
+      MissingBackupBytes(settings_.backup_directory, snapshot_bytes_, directory, room_bytes));
 }
 
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(

@@ -33,14 +33,20 @@ absl::Status RefuseSnapshotForNow(const char* reason, absl::string_view why) {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reason, NoSnapshot(why), 250);
 }
 
-absl::Status CheckComplete(const Replica& replica, NodeState state) {
+absl::Status CheckComplete(const Replica& replica, const Driver& driver) {
+  const NodeState state = driver.state();
   if (replica.IsFilling()) return CheckReady(Readiness::kFilling);
   // These nodes may hold writes that exist nowhere else.
   if (state == NodeState::kRemoved || state == NodeState::kDuplicate) return absl::OkStatus();
   if (absl::Status status = CheckState(state, Need::kValues); !status.ok()) return status;
+  // After a force, the node's data is all that the pair has. That can be nothing, or a part of a copy.
+  const std::optional<FailoverStatus> pair = driver.route().status();
+  if (pair && pair->witness && pair->witness->is_forced) return absl::OkStatus();
+  VersionVector received = replica.UnfinishedParts();
+  received.RaiseAll(replica.version_vector());
   // Knowing one peer is not enough, because it may be just as empty.
   std::set<std::string> known = {replica.options().node_id};
-  for (const auto& [origin, counter] : replica.version_vector()) {
+  for (const auto& [origin, counter] : received) {
     if (!replica.members().IsRemoved(origin.node_id)) known.insert(origin.node_id);
   }
   if (known.size() >= replica.member_count() || replica.Converged()) return absl::OkStatus();
@@ -50,7 +56,7 @@ absl::Status CheckComplete(const Replica& replica, NodeState state) {
 
 absl::Status CheckCondition(v1::SnapshotCondition condition, const Replica& replica, const Driver& driver) {
   if (condition == v1::SNAPSHOT_CONDITION_NONE) return absl::OkStatus();
-  absl::Status status = CheckComplete(replica, driver.state());
+  absl::Status status = CheckComplete(replica, driver);
   if (condition == v1::SNAPSHOT_CONDITION_CONFIRMED) return status;
   status.Update(CheckNotOutdated(replica, driver));
   if (!status.ok()) return status;
