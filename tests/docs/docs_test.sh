@@ -4,6 +4,7 @@
 # which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8004, 8080, 8100, 8101,
 # 5000 to 5003, 6379, 6380, 6382, 6383, 26379 and 26380 by free ones. Commands of ./run are not executed; the test only
 # checks that their verbs exist. $! is the latest server.
+# A trace does not wait for a reader to type.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
@@ -91,6 +92,7 @@ to_local() {
     -e "s|127.0.0.1:5001\b|127.0.0.1:$port_functions|g; s|--port 5001\b|--port $port_functions|" \
     -e "s|127.0.0.1:5002\b|127.0.0.1:$port_faults|g; s|--port 5002\b|--port $port_faults|" \
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
+    -e "s|trace --for 30s|trace --for 500ms|" \
     -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
     -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6382\b|$redis_token|" \
     -e "s|\b26379\b|$sentinel_a|; s|\b26380\b|$sentinel_b|" \

@@ -1,14 +1,15 @@
 """Tests `lamppost health` with real nodes in each set-up, and that `status` begins with the same verdict."""
 
+import contextlib
 import re
 import subprocess
 
 from tests.redis.damage_test import damage_value, names, stop_with_table, value_of
 from tests.redis.health_test import MIB, SmallDiskNode, enter_mount_namespace
 from tests.redis.servers import RedisNode, ServerTest
-from tests.redis.three_hosts import run_ip, three_hosts
+from tests.redis.three_hosts import OnHost, Router, run_ip, three_hosts
 from tests.support.nodes import (NOT_SERVED, PROGRAMS, SAFE, TIMEOUT_S, UNSAFE, VERDICTS, Node, cluster, reserve_port,
-                                 start, wait_for)
+                                 start, wait_for, wait_until_converged)
 
 LEVELS = {SAFE: "Served and safe", UNSAFE: "Served, but not safe", NOT_SERVED: "Not served"}
 
@@ -89,6 +90,53 @@ class WithoutWitnessTest(VerdictTest):
         damage_value(node, "key150")
         start(node)
         self.await_verdict(node, UNSAFE, "the store of A is damaged; A serves")
+
+
+class Member(OnHost, Node):
+    pass
+
+
+class ClosedPortTest(VerdictTest):
+    """The router keeps the other hosts from connecting to the port of C."""
+
+    def setUp(self):
+        self.router = self.enterContext(Router())
+        self.nodes = [self.enterContext(Member(self.router.add_host(), node_id)) for node_id in "ABC"]
+        self.c = self.nodes[2]
+        for node in self.nodes:
+            node.options += ["--peers", ",".join(peer.url for peer in self.nodes)]
+
+    @contextlib.contextmanager
+    def firewall(self, action):
+        """`blackhole` drops the packets, and `prohibit` rejects them."""
+        rules = [f"priority 1 from {peer.host} to {self.c.host} ipproto tcp dport {self.c.port} {action}"
+                 for peer in self.nodes[:2]]
+        run_ip(*(f"rule add {rule}" for rule in rules))
+        yield
+        run_ip(*(f"rule delete {rule}" for rule in rules))
+        self.c.cli("health", "--wait", f"{TIMEOUT_S}s")
+
+    def await_closed_port(self, serving):
+        self.await_verdict(self.c, UNSAFE, f"A and B cannot reach C at port {self.c.port}; {serving} serve")
+        self.assertIn(f"firewall of the host of C, and check that {self.c.address} is", run(self.c, "health").stderr)
+        self.assertNotRegex(run(self.c, "status").stdout, "member add|another process|down or cut off")
+
+    def test_at_the_first_start(self):
+        with self.firewall("blackhole"):
+            for node in self.nodes:
+                node.start()
+            wait_for("C to give up", lambda: "NODE_STATE_NOT_A_MEMBER" in run(self.c, "status", "-o", "json").stdout)
+            self.await_closed_port("A and B")
+
+    def test_at_a_member_that_runs_or_restarts(self):
+        start(*self.nodes)
+        wait_until_converged(self.nodes)
+        with self.firewall("blackhole"):
+            self.await_closed_port("A, B and C")
+        with self.firewall("prohibit"):
+            self.c.stop()
+            self.c.start()
+            self.await_closed_port("(A and B|A, B and C)")
 
 
 class WithWitnessTest(VerdictTest):

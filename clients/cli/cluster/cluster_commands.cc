@@ -89,7 +89,8 @@ Verdict JudgeWithPeers(Context* context, const std::vector<NodeStatus>& nodes) {
   for (const NodeStatus& node : nodes) {
     for (const kv::v1::PeerStatus& peer : node.result.response.peers()) {
       const absl::StatusOr<Address> address = ParseAddress(peer.address());
-      if (!address.ok() || peer.state() == kv::v1::PEER_STATE_REFUSED || HasAnswerOf(nodes, peer.node_id()) ||
+      const bool may_be_foreign = peer.state() == kv::v1::PEER_STATE_REFUSED && !WaitsToReachNode(peer);
+      if (!address.ok() || may_be_foreign || HasAnswerOf(nodes, peer.node_id()) ||
           !asked.insert(address->HostPort()).second) {
         continue;
       }
@@ -370,8 +371,7 @@ std::string WitnessNotes(const std::vector<NodeStatus>& nodes) {
 absl::string_view WhyUnready(kv::v1::NodeState state) {
   if (state == kv::v1::NODE_STATE_DECIDING) return "the node is starting and waits for its peers";
   if (state == kv::v1::NODE_STATE_FILLING) return "the node is copying its data from a peer";
-  if (state == kv::v1::NODE_STATE_NOT_A_MEMBER)
-    return "the node is no member yet; add it with lamppost member add";
+  if (state == kv::v1::NODE_STATE_NOT_A_MEMBER) return "its peers do not know the node as a member";
   if (state == kv::v1::NODE_STATE_REMOVED) return "the node was removed from the cluster";
   return "";
 }

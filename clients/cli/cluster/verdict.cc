@@ -37,6 +37,39 @@ bool IsWitnessAnswer(const NodeStatus& node) {
   return node.result.ok() && node.result.response.is_witness();
 }
 
+std::string HostPortOf(const kv::v1::PeerStatus& peer) {
+  const absl::StatusOr<Address> address = ParseAddress(peer.address());
+  return address.ok() ? address->HostPort() : peer.address();
+}
+
+// Returns 0 for an invalid address.
+int PortOf(const std::string& address) {
+  const absl::StatusOr<Address> parsed = ParseAddress(address);
+  return parsed.ok() ? parsed->port : 0;
+}
+
+// Suppose that the port of C has always been closed. Its peer A then knows C only as an address that never
+// answers, and rejects C's messages as those of a stranger. Returns A's entry for that address, or null.
+//
+// An address is not C's if C lists it as a peer, too, unless it has C's port: a node may list itself.
+const kv::v1::PeerStatus* FindUnidentifiedEntry(const NodeStatus& c, const kv::v1::StatusResponse& a) {
+  const auto& peers_of_c = c.result.response.peers();
+  const bool is_stranger = absl::c_any_of(peers_of_c, [&](const kv::v1::PeerStatus& peer) {
+    return peer.node_id() == a.node_id() && peer.refusal() == kv::v1::SYNC_REFUSAL_UNKNOWN_MEMBER;
+  });
+  const kv::v1::PeerStatus* best = nullptr;
+  int best_score = 0;
+  for (const kv::v1::PeerStatus& entry : a.peers()) {
+    if (!is_stranger || !entry.node_id().empty()) continue;
+    const bool is_listed = std::ranges::count(peers_of_c, entry.address(), &kv::v1::PeerStatus::address) > 0;
+    const int score = (is_listed ? 0 : 2) + (PortOf(entry.address()) == PortOf(c.address) ? 1 : 0);
+    if (score <= best_score) continue;
+    best = &entry;
+    best_score = score;
+  }
+  return best;
+}
+
 // The answers of the nodes, arranged by member. The answers must outlive this object.
 class ClusterPicture {
  public:
@@ -55,12 +88,17 @@ class ClusterPicture {
       if (!node.result.ok() || IsWitnessAnswer(node)) continue;
       answers_.push_back(&node.result.response);
       members_.insert(ids[node.address] = node.result.response.node_id());
+      addresses_.emplace(node.result.response.node_id(), node.address);
+    }
+    for (const NodeStatus& node : nodes) {
+      for (const kv::v1::StatusResponse* status : answers_) {
+        if (const kv::v1::PeerStatus* const entry = FindUnidentifiedEntry(node, *status))
+          ids.emplace(HostPortOf(*entry), node.result.response.node_id());
+      }
     }
     for (const kv::v1::StatusResponse* status : answers_) {
       for (const kv::v1::PeerStatus& peer : status->peers()) {
-        const absl::StatusOr<Address> address = ParseAddress(peer.address());
-        std::string name = peer.node_id();
-        if (name.empty()) name = address.ok() ? address->HostPort() : peer.address();
+        std::string name = peer.node_id().empty() ? HostPortOf(peer) : peer.node_id();
         if (peer.node_id().empty() && ids.contains(name)) name = ids[name];
         // A starting node has not noticed yet that --peers has its own address.
         if (name == status->node_id() && peer.state() != kv::v1::PEER_STATE_REFUSED) continue;
@@ -79,6 +117,14 @@ class ClusterPicture {
   const kv::v1::StatusResponse* AnswerOf(const std::string& name) const {
     const auto found = absl::c_find_if(answers_, [&](auto* status) { return status->node_id() == name; });
     return found == answers_.end() ? nullptr : *found;
+  }
+  // Returns where the caller has reached the member. REQUIRES: the member has answered.
+  const std::string& AddressOf(const std::string& name) const { return addresses_.at(name); }
+  // Returns null if `from` has not answered, or does not know `to`.
+  const Report* ReportOf(const std::string& from, const std::string& to) const {
+    const auto found =
+        absl::c_find_if(reports_, [&](const Report& each) { return each.from == from && each.to == to; });
+    return found == reports_.end() ? nullptr : &*found;
   }
   // Whether the member answers the caller or a peer.
   bool Runs(const std::string& name) const {
@@ -102,6 +148,7 @@ class ClusterPicture {
   std::vector<const kv::v1::StatusResponse*> answers_;
   std::vector<Report> reports_;
   NodeNames members_;
+  std::map<std::string, std::string> addresses_;  // By name.
 };
 
 // | a member that   | serves if it    | and, in a pair, if                 |
@@ -217,6 +264,7 @@ class SecretPicture {
 namespace section {
 constexpr char kDown[] = "docs/pair/troubleshooting.md#a-node-is-down";
 constexpr char kCut[] = "docs/pair/troubleshooting.md#the-link-is-cut";
+constexpr char kClosedPort[] = "docs/pair/troubleshooting.md#a-port-is-closed";
 constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
 constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
 constexpr char kWitness[] = "docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair";
@@ -251,6 +299,7 @@ class FindingSearch {
     ForEachAnswer(&FindingSearch::FindUnfinishedRestore);
     if (has_unfinished_restore_) return std::move(findings_);
     ForEachAnswer(&FindingSearch::FindImpairment);
+    FindClosedPorts();
     FindRejections();
     FindGivenUpMembers();
     FindLostMembers();
@@ -341,7 +390,7 @@ class FindingSearch {
     if (status.state() == kv::v1::NODE_STATE_REMOVED) {
       Add(section::kRejection,
           {id + " was removed from the cluster", "Stop it, and send its clients to a member."});
-    } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER) {
+    } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER && PeersLockedOutOf(id).empty()) {
       Add(section::kRejection,
           {id + " is not a member",
            "If it is new, run 'lamppost member add URL' at a member, with the URL of its port."});
@@ -364,10 +413,56 @@ class FindingSearch {
 
   static bool IsRejection(const Report& report) { return report.peer->state() == kv::v1::PEER_STATE_REFUSED; }
 
+  bool HasJustStarted(const std::string& name) const {
+    const kv::v1::StatusResponse* const status = cluster_.AnswerOf(name);
+    return !cluster_.HasInjectedFaults() && status != nullptr && status->uptime_ms() < kStartMs;
+  }
+
+  // Whether the node reaches the peer, while the peer cannot connect to the node's port.
+  //
+  // | the peer                | and its own status                    | result                            |
+  // | waits to reach the node | is unknown, or has no connection      | yes                               |
+  // | waits to reach the node | has no address that may be the node's | no: the node is no member         |
+  // | accepts the node        | has no connection                     | yes: it has reached the node once |
+  bool IsLockedOut(const std::string& peer, const std::string& node) const {
+    const Report* const outward = cluster_.ReportOf(node, peer);
+    const Report* const inward = cluster_.ReportOf(peer, node);
+    if (outward == nullptr) return false;
+    const bool fails_inward = inward != nullptr && !inward->IsReached() && !IsRejection(*inward);
+    if (WaitsToReachNode(*outward->peer)) return fails_inward || cluster_.AnswerOf(peer) == nullptr;
+    const bool has_other_cause = cluster_.HasInjectedFaults() || HasJustStarted(peer) || HasJustStarted(node);
+    return fails_inward && outward->IsReached() && !has_other_cause;
+  }
+
+  NodeNames PeersLockedOutOf(const std::string& node) const {
+    NodeNames peers;
+    for (const std::string& peer : cluster_.members()) {
+      if (IsLockedOut(peer, node)) peers.insert(peer);
+    }
+    return peers;
+  }
+
+  void FindClosedPorts() {
+    for (const std::string& node : cluster_.members()) {
+      const NodeNames peers = PeersLockedOutOf(node);
+      if (peers.empty()) continue;
+      std::string tried;  // The address that the peers try, if one of them has answered.
+      for (const std::string& peer : peers) {
+        if (const Report* const inward = cluster_.ReportOf(peer, node)) tried = HostPortOf(*inward->peer);
+      }
+      Add(section::kClosedPort,
+          {absl::StrCat(Enumerate(peers), " cannot reach ", node, " at port ",
+                        PortOf(tried.empty() ? cluster_.AddressOf(node) : tried)),
+           absl::StrCat("Open that port in the firewall of the host of ", node, ", and check that ",
+                        tried.empty() ? "its peers have" : tried + " is", " its address.")});
+    }
+  }
+
   void FindRejections() {
     std::set<NodeNames> pairs;
     for (const Report& report : cluster_.reports()) {
-      if (!IsRejection(report) || !pairs.insert(NodeNames{report.from, report.to}).second) continue;
+      if (!IsRejection(report) || IsLockedOut(report.to, report.from)) continue;
+      if (!pairs.insert(NodeNames{report.from, report.to}).second) continue;
       Add(section::kRejection,
           {absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
            absl::StrCat("Run 'lamppost health' at the host of ", report.to,
@@ -411,10 +506,10 @@ class FindingSearch {
     NodeNames starting;
     for (const Report& report : cluster_.reports()) {
       if (report.IsReached() || IsRejection(report) || !cluster_.Runs(report.to)) continue;
+      if (IsLockedOut(report.from, report.to)) continue;
       bool is_start = false;
       for (const std::string& end : {report.from, report.to}) {
-        const kv::v1::StatusResponse* const status = cluster_.AnswerOf(end);
-        if (cluster_.HasInjectedFaults() || status == nullptr || status->uptime_ms() >= kStartMs) continue;
+        if (!HasJustStarted(end)) continue;
         starting.insert(end);
         is_start = true;
       }
@@ -744,6 +839,11 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   verdict.serving.assign(serving.begin(), serving.end());
   verdict.waiting.assign(waiting.begin(), waiting.end());
   return verdict;
+}
+
+bool WaitsToReachNode(const kv::v1::PeerStatus& peer) {
+  return peer.refusal() == kv::v1::SYNC_REFUSAL_UNKNOWN_MEMBER ||
+         peer.refusal() == kv::v1::SYNC_REFUSAL_NOT_AT_ADDRESS;
 }
 
 bool ServesAlone(const kv::v1::StatusResponse& status) {

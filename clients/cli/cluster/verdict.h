@@ -48,6 +48,9 @@ struct Verdict {
 // REQUIRES: `nodes` is not empty.
 Verdict JudgeCluster(const std::vector<NodeStatus>& nodes);
 
+// Whether the peer rejects a node only because it has not reached that node at a member's address.
+bool WaitsToReachNode(const kv::v1::PeerStatus& peer);
+
 // Whether clients would lose their service with this node, because no peer could take over from it.
 bool ServesAlone(const kv::v1::StatusResponse& status);
 

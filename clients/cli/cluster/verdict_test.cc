@@ -39,6 +39,8 @@ class VerdictTest : public ::testing::Test {
   static std::string Sentence(const std::vector<NodeStatus>& nodes) { return JudgeCluster(nodes).sentence; }
 
   static constexpr char kLost[] = "state: PEER_STATE_DOWN health: HEALTH_UNREACHABLE ";
+  static constexpr char kRefused[] =
+      "state: PEER_STATE_REFUSED health: HEALTH_UNREACHABLE refusal: SYNC_REFUSAL_";
   const std::string in_sync_ = Pair("primary: 'A' in_sync: ['A', 'B']");
 };
 
@@ -63,6 +65,28 @@ TEST_F(VerdictTest, AdviceForAFailedBackupFollowsItsCause) {
   EXPECT_THAT(advice_for(""), ::testing::HasSubstr("journalctl"));
   EXPECT_THAT(advice_for("missing_bytes: 1"), ::testing::HasSubstr("enlarge the volume"));
   EXPECT_THAT(advice_for("refused: true"), ::testing::HasSubstr("wait until the node serves or is in sync"));
+}
+
+TEST_F(VerdictTest, NamesAClosedPortAlsoIfTheCallerReachesNoPeer) {
+  for (const std::string refusal : {"UNKNOWN_MEMBER", "NOT_AT_ADDRESS"}) {
+    const Verdict verdict =
+        JudgeCluster({Answer('C', "AB", "state: NODE_STATE_NOT_A_MEMBER", kRefused + refusal)});
+    EXPECT_EQ(verdict.sentence, "Not served: A and B cannot reach C at port 1; C does not serve.");
+    EXPECT_EQ(verdict.findings.size(), 1u);
+  }
+}
+
+TEST_F(VerdictTest, TellsAClosedPortFromANewNodeBesideAMemberThatHasNeverStarted) {
+  const auto first_finding = [](const std::string& address, bool does_c_list_it) {
+    const std::string entry = absl::StrCat("peers { address: '", address, "' ", kLost, "}");
+    const std::string of_c = "state: NODE_STATE_NOT_A_MEMBER " + (does_c_list_it ? entry : "");
+    return JudgeCluster({Answer('C', "A", of_c, kRefused + std::string("UNKNOWN_MEMBER")), Answer('A', "", entry)})
+        .findings.at(0)
+        .text;
+  };
+  EXPECT_EQ(first_finding("outside:1", true), "A cannot reach C at port 1");
+  EXPECT_EQ(first_finding("outside:2", false), "A cannot reach C at port 2");
+  EXPECT_EQ(first_finding("outside:2", true), "C is not a member");
 }
 
 TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
