@@ -55,7 +55,8 @@ std::optional<uint64_t> CallContext::TryObserve(const Received& request) {
   uint64_t previous = 0;
   if (clock_->Observe(request.counter, &previous) != LamportClock::Observed::kOk) return std::nullopt;
   const uint64_t counter = std::max(previous, request.counter) + 1;
-  if (on_event_) on_event_({request.type, counter, previous, request.counter});
+  if (on_event_)
+    on_event_({request.kind, request.type, counter, previous, request.counter, request.label, request.error});
   return counter;
 }
 
@@ -85,11 +86,23 @@ void CallContext::AdmitRead(Received request, std::function<void()> on_admitted,
       request, [on_admitted = std::move(on_admitted)](uint64_t) { on_admitted(); }, std::move(on_refused));
 }
 
-uint64_t CallContext::Tick(const google::protobuf::Descriptor* type) {
+uint64_t CallContext::Tick(const google::protobuf::Descriptor* type, std::shared_ptr<const CallLabel> label,
+                           const absl::Status& error) {
   const std::optional<uint64_t> counter = clock_->Tick();
   if (!counter) return Read();
-  if (on_event_) on_event_({type, *counter, *counter - 1, std::nullopt});
+  ReportResponse(*counter, type, std::move(label), error);
   return *counter;
+}
+
+void CallContext::ReportResponse(uint64_t counter, const google::protobuf::Descriptor* type,
+                                 std::shared_ptr<const CallLabel> label, const absl::Status& error) const {
+  if (on_event_) on_event_({CallEvent::Kind::kResponse, type, counter, counter - 1, 0, std::move(label), error});
+}
+
+uint64_t CallContext::Note(CallEvent event) const {
+  event.counter = event.previous_counter = Read();
+  if (on_event_) on_event_(event);
+  return event.counter;
 }
 
 void CallContext::SetClock(uint64_t counter, clock::v1::Timestamp* message) const {

@@ -14,7 +14,7 @@
 #define LAMPPOST_SERVICES_SERVER_CALL_CONTEXT_H_
 
 #include <google/protobuf/descriptor.h>
-#include <google/protobuf/message_lite.h>
+#include <google/protobuf/message.h>
 #include <grpcpp/support/byte_buffer.h>
 
 #include <atomic>
@@ -25,6 +25,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "grpcpp/grpcpp.h"
@@ -42,12 +43,34 @@ namespace lamppost {
 // and calls at several servers do not add up.
 bool LeadsTooFar(uint64_t counter);
 
-// The receipt of a request, or the sending of a response.
+// Describes a call to an observer of its events.
+struct CallLabel {
+  std::string peer;  // The server at the other end of the message. Empty: a client.
+  // The counter with which that server has sent a request. Unset: it has left the client's counter in it.
+  std::optional<uint64_t> peer_counter;
+  std::vector<std::string> keys;
+  std::string request_id;
+};
+
+// A step of a call.
 struct CallEvent {
+  enum class Kind : uint8_t {
+    kRequest,
+    kResponse,
+    kPassOn,        // The server receives a request, and sends it to another server.
+    kPeerResponse,  // It receives the response of that server.
+    // These two do not advance the clock.
+    kPassUnchanged,  // It passes a request on without following its counter.
+    kRefusal,        // It rejects a call before it has read the request.
+  };
+
+  Kind kind = Kind::kRequest;
   const google::protobuf::Descriptor* type = nullptr;  // Of the message; null for an error.
   uint64_t counter = 0;
-  uint64_t previous_counter = 0;         // The server's counter before the event.
-  std::optional<uint64_t> sent_counter;  // The counter in a request. Unset for a response.
+  uint64_t previous_counter = 0;  // The server's counter before the event.
+  uint64_t sent_counter = 0;      // The counter in a received message.
+  std::shared_ptr<const CallLabel> label = nullptr;
+  absl::Status error = {};
 };
 
 // The server's clock and access control, as gRPC services use them. Thread-safe.
@@ -99,11 +122,25 @@ class CallContext {
   // Sets a function that sees each event of a call, on the call's thread. It must not block. Set it before
   // the first call.
   void set_on_event(std::function<void(const CallEvent&)> on_event) { on_event_ = std::move(on_event); }
+  // Sets the function behind LabelOf, likewise.
+  using Labeler = std::function<std::shared_ptr<CallLabel>(const grpc::CallbackServerContext&,
+                                                           const google::protobuf::Message* request)>;
+  void set_labeler(Labeler labeler) { labeler_ = std::move(labeler); }
+  // Returns null unless an observer wants labels now. request: may be null.
+  std::shared_ptr<CallLabel> LabelOf(const grpc::CallbackServerContext& context,
+                                     const google::protobuf::Message* request = nullptr) const {
+    return labeler_ ? labeler_(context, request) : nullptr;
+  }
+  // Reports a step that does not advance the clock, and returns its counter, as Read does.
+  uint64_t Note(CallEvent event) const;
 
-  // A request as the clock sees it.
+  // A message as the clock and its observer see it.
   struct Received {
     const google::protobuf::Descriptor* type = nullptr;
     uint64_t counter = 0;
+    std::shared_ptr<const CallLabel> label = nullptr;
+    CallEvent::Kind kind = CallEvent::Kind::kRequest;
+    absl::Status error = {};
   };
   using OnAdmitted = std::function<void(uint64_t event_counter)>;
   using OnRefused = std::function<void(absl::Status)>;
@@ -130,14 +167,15 @@ class CallContext {
 
   // Counts the sending of a response or an error as an event, and returns its counter. Returns Read() instead
   // if no counters are left.
-  uint64_t Tick(const google::protobuf::Descriptor* type = nullptr);
+  uint64_t Tick(const google::protobuf::Descriptor* type = nullptr,
+                std::shared_ptr<const CallLabel> label = nullptr, const absl::Status& error = {});
   // Returns the counter for a message that is no event.
   uint64_t Read() const { return clock_->Read(); }
   Timestamp TimestampOf(uint64_t counter) const { return {counter, {node_id_, incarnation()}}; }
   // Sets the timestamp of a response that is an event.
   template <typename Response>
-  void Stamp(Response* response) {
-    SetClock(Tick(Response::descriptor()), response->mutable_clock());
+  void Stamp(Response* response, std::shared_ptr<const CallLabel> label = nullptr) {
+    SetClock(Tick(Response::descriptor(), std::move(label)), response->mutable_clock());
   }
   // Sets the timestamp of a message that is no event.
   void ShowClock(clock::v1::Timestamp* message) const { SetClock(Read(), message); }
@@ -173,6 +211,8 @@ class CallContext {
   grpc::ByteBuffer UncountedResponseBytes(const grpc::CallbackServerContext& context,
                                           const google::protobuf::MessageLite& response) const;
   void SetClock(uint64_t counter, clock::v1::Timestamp* message) const;
+  void ReportResponse(uint64_t counter, const google::protobuf::Descriptor* type,
+                      std::shared_ptr<const CallLabel> label, const absl::Status& error = {}) const;
   // Returns the counter of the event, or nothing if the clock needs a reservation.
   std::optional<uint64_t> TryObserve(const Received& request);
   // Reserves counters first if necessary. REQUIRES: the counter has passed CheckJump.
@@ -182,6 +222,7 @@ class CallContext {
   LamportClock* const clock_;
   const ReserveFn reserve_;
   std::function<void(const CallEvent&)> on_event_;
+  Labeler labeler_;
   JumpBudget client_jumps_;
   security::Gate* gate_ = nullptr;
   ConnectionGuard* guard_ = nullptr;
@@ -216,31 +257,48 @@ class RawCall {
   std::chrono::system_clock::time_point deadline() const { return context_->deadline(); }
 
   // INVALID_ARGUMENT (REQUEST_UNREADABLE).
-  absl::Status Parse() { return ParseMessage(*in_, &request_); }
+  absl::Status Parse() {
+    absl::Status status = ParseMessage(*in_, &request_);
+    is_parsed_ = status.ok();
+    return status;
+  }
+  // As CallContext::LabelOf.
+  std::shared_ptr<const CallLabel> Label() const {
+    return call_context_->LabelOf(*context_, is_parsed_ ? &request_ : nullptr);
+  }
 
   // The response or the error will be an event.
   void MarkAsEvent() { is_event_ = true; }
 
   // Turns the response into its bytes, with the server's clock. Answer does so itself, so only a call that
-  // ends on a busy thread needs it.
+  // ends on a busy thread needs it. The call may still fail, so only Answer reports the event.
   void Serialize() {
     if (std::exchange(is_serialized_, true)) return;
-    is_event_ ? call_context_->Stamp(&response_) : call_context_->ShowClock(response_.mutable_clock());
+    if (is_event_) response_counter_ = call_context_->clock_->Tick();
+    call_context_->SetClock(response_counter_.value_or(call_context_->Read()), response_.mutable_clock());
     *out_ = call_context_->UncountedResponseBytes(*context_, response_);
   }
 
   // Sends the response.
   static void Answer(std::unique_ptr<RawCall> call) {
     call->Serialize();
+    if (call->response_counter_)
+      call->call_context_->ReportResponse(*call->response_counter_, Response::descriptor(), call->Label());
     call->reactor_->Finish(grpc::Status::OK);
   }
 
   static void Fail(std::unique_ptr<RawCall> call, const absl::Status& status) {
-    const uint64_t counter = call->is_event_ ? call->call_context_->Tick() : call->call_context_->Read();
+    const uint64_t counter = call->CounterOfError(status);
     call->reactor_->Finish(call->call_context_->UncountedFailure(call->context_, status, counter));
   }
 
  private:
+  uint64_t CounterOfError(const absl::Status& error) const {
+    if (is_event_) return call_context_->Tick(nullptr, Label(), error);
+    if (is_parsed_) return call_context_->Read();
+    return call_context_->Note({.kind = CallEvent::Kind::kRefusal, .label = Label(), .error = error});
+  }
+
   CallContext* const call_context_;
   grpc::CallbackServerContext* const context_;
   grpc::ServerUnaryReactor* const reactor_;
@@ -248,6 +306,8 @@ class RawCall {
   grpc::ByteBuffer* const out_;
   Request request_;
   Response response_;
+  std::optional<uint64_t> response_counter_;  // Set once the response has got the counter of an event.
+  bool is_parsed_ = false;
   bool is_event_ = false;
   bool is_serialized_ = false;
 };
@@ -298,13 +358,15 @@ void AdmitCall(CallContext* call_context, std::unique_ptr<RawCall<Request, Respo
   using Call = RawCall<Request, Response>;
   if (absl::Status status = call->Parse(); !status.ok()) return Call::Fail(std::move(call), status);
   const std::optional<uint64_t> counter = counter_of(call->request());
-  if (counter) call->MarkAsEvent();
-  if (!counter || call_context->AdmitNow({Request::descriptor(), *counter})) return handle(std::move(call));
+  if (!counter) return handle(std::move(call));
+  call->MarkAsEvent();
+  const CallContext::Received request = {Request::descriptor(), *counter, call->Label()};
+  if (call_context->AdmitNow(request)) return handle(std::move(call));
   // std::function must be copyable, so the call travels as a raw pointer. One of the two callbacks takes
   // ownership.
   Call* const owned = call.release();
   call_context->Admit(
-      {Request::descriptor(), *counter}, [owned, handle](uint64_t) { handle(std::unique_ptr<Call>(owned)); },
+      request, [owned, handle](uint64_t) { handle(std::unique_ptr<Call>(owned)); },
       [owned](const absl::Status& status) { Call::Fail(std::unique_ptr<Call>(owned), status); });
 }
 

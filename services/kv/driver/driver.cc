@@ -114,6 +114,10 @@ absl::Status Driver::Start() {
                 .on_progress =
                     [this] {
                       if (stand_in_) KeepAlive();  // Not in the first and the last group.
+                    },
+                .on_undo =
+                    [this](const std::string& key, const std::optional<Version>&) {
+                      if (options_.on_undo) options_.on_undo(key);
                     }});
   flushers_.emplace(CommitPipeline::kFlushesMax);
   node_->Begin(UnixUs());
@@ -518,6 +522,7 @@ void Driver::Apply(Input&& input) {
     applied.keys = KeysOf(write.proposal);
     ++unanswered_writes_;
     unanswered_bytes_ += write.bytes;
+    if (options_.on_call) options_.on_call(next_proposal_, write.proposal);
   }
   waiters_.emplace(next_proposal_, std::move(applied));
   node_->Propose(WriteOf(std::move(write), next_proposal_++));
@@ -595,6 +600,7 @@ absl::Status Driver::Advance() {
   for (const OutgoingAnswer& outgoing : ready.sendable.answers) outbox_->SendAnswer(outgoing);
   SendReplies(ready.sendable.replies);
   if (!ready.output) return absl::OkStatus();
+  if (has_failover() && options_.on_decided) options_.on_decided(*ready.output);
   PublishRoute();
   if (ready.heartbeat) outbox_->SendHeartbeat(ready.heartbeat->peer, std::move(ready.heartbeat->heartbeat));
   if (ready.witness_call) outbox_->CallWitness(*ready.witness_call);

@@ -103,6 +103,12 @@ struct DriverOptions {
   std::function<void(const absl::Status&)> on_fatal_error;  // Called after a failed commit: end the process.
   std::function<void(const absl::Status&)> on_damage;       // See Output::damage. Must not block.
   std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
+  // These three follow a pair for its trace. They must not block, and may be empty. on_call gets each gRPC
+  // write before it runs, on_undo the stored key of each undone write, and on_decided each group just before
+  // its route and its replies take effect.
+  std::function<void(ProposalId, const Proposal&)> on_call;
+  std::function<void(const std::string& key)> on_undo;
+  std::function<void(const Output&)> on_decided;
   // Returns how many of the free bytes the store does not need for itself. Empty: all.
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
   std::function<bool()> are_files_deleted;  // See RawNode::FreeSpace. Must not block. Empty: never.

@@ -61,7 +61,7 @@ uint64_t MakeIncarnation() {
 // CallFlow logs the calls of functions itself, with their request ids.
 void LogOtherCall(const CallEvent& event) {
   if (event.type == nullptr || absl::StartsWith(event.type->name(), "Call")) return;
-  Log(LogLevel::kDebug, event.sent_counter ? "request" : "response",
+  Log(LogLevel::kDebug, event.kind == CallEvent::Kind::kRequest ? "request" : "response",
       {{"clock", event.counter}, {"type", std::string(event.type->name())}});
 }
 

@@ -55,6 +55,15 @@ struct Clearance {
   friend bool operator==(const Clearance&, const Clearance&) = default;
 };
 
+// The latest result of a node's attempts to get a claim from the witness.
+enum class ClaimResult : uint8_t {
+  kNone,  // The node wants no claim, or an operator has forced it.
+  kPending,
+  kGranted,
+  kRefused,
+  kUnanswered,
+};
+
 struct WitnessStatus {
   std::string url;                 // Empty: only a peer has a witness, which is the problem.
   bool answers = false;            // The latest call has succeeded, and the witness is fit for its task.
@@ -67,6 +76,7 @@ struct WitnessStatus {
   // This process has begun to serve with two blank stores while the witness did not answer. The witness has
   // then turned out to know an earlier pair at these addresses.
   bool knows_earlier_pair = false;
+  ClaimResult claim = ClaimResult::kNone;
 
   friend bool operator==(const WitnessStatus&, const WitnessStatus&) = default;
 };

@@ -43,6 +43,7 @@ void Witness::Receive(WitnessAnswer answer) {
 void Witness::GiveUp() {
   if (std::exchange(aim_, Aim::kWatch) == Aim::kWatch) return;
   has_claim_ = false;
+  claim_result_ = ClaimResult::kNone;
   Call(Phase::kReading, {});
 }
 
@@ -50,6 +51,7 @@ std::string Witness::Step(Aim aim) {
   if (aim != aim_) {
     GiveUp();
     aim_ = aim;
+    if (aim == Aim::kClaim) claim_result_ = ClaimResult::kPending;
     Call(Phase::kReading, {});
   }
   has_claim_ |= aim_ == Aim::kClaim && is_forced_;
@@ -61,14 +63,25 @@ std::string Witness::Step(Aim aim) {
     } else {
       phase_ == Phase::kReading ? OnRead(*answer) : OnWritten();
     }
+    if (!IsCalling()) NoteClaimResult();
   }
   is_write_failing_ |=
       phase_ == Phase::kWriting && detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
   if (detector_.running_ms() >= due_ms_) {
-    if (IsCalling()) Fail("does not answer");
+    if (IsCalling()) {
+      Fail("does not answer");
+      NoteClaimResult();
+    }
     Call(Phase::kReading, {});
   }
   return phase_ == Phase::kAwaitingEcho ? ReleaseAfterEcho() : "";
+}
+
+// Call it at the end of an attempt, which is a read and possibly a write.
+void Witness::NoteClaimResult() {
+  if (aim_ != Aim::kClaim) return;
+  using enum ClaimResult;
+  claim_result_ = has_claim_ ? kGranted : has_failed() ? kUnanswered : kRefused;
 }
 
 void Witness::Call(Phase phase, WitnessCall call) {
@@ -248,6 +261,7 @@ void Witness::FillStatus(bool are_both_in_sync, WitnessStatus* status) const {
   }
   status->is_forced = is_forced_;
   status->vouches = has_claim_ && !is_forced_;
+  status->claim = is_forced_ ? ClaimResult::kNone : claim_result_;
   status->problem = WhyUnprotected(are_both_in_sync);
 }
 

@@ -127,6 +127,7 @@ class Witness {
   void Fail(absl::string_view error);
   void OnRead(const WitnessAnswer& answer);
   void OnWritten();
+  void NoteClaimResult();
   bool IsOtherStore(const std::string& store) const;
   std::string ReleaseAfterEcho();
   bool Names(const std::string& store) const;
@@ -144,6 +145,8 @@ class Witness {
   std::vector<std::string> addresses_;
   Aim aim_ = Aim::kWatch;
   bool has_claim_ = false;  // Only with Aim::kClaim. It is never stored.
+
+  ClaimResult claim_result_ = ClaimResult::kNone;  // Only for the status.
 
   Phase phase_ = Phase::kIdle;
   uint64_t due_ms_ = 0;  // The end of the phase.
