@@ -98,14 +98,6 @@ uint64_t EstimateSnapshotBytes(const Replica& replica) {
          replica.ledger().bytes();
 }
 
-// Whether the peer answers, and rejects this node's writes only because it cannot store them.
-bool LacksRoom(const Replica& replica, const v1::PeerStatus& status) {
-  return status.state() == v1::PEER_STATE_REFUSED &&
-         std::ranges::any_of(replica.peers(), [&](const Peer& peer) {
-           return peer.node_id() == status.node_id() && peer.last_refusal() == Refusal::kStorage;
-         });
-}
-
 // Returns how far the peer is behind this node, in counters.
 uint64_t LagOf(const Peer& peer, const Replica& replica) {
   uint64_t lag = 0;
@@ -122,6 +114,12 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
   status->set_detail(peer.link().detail().empty() ? peer.memory_problem() : peer.link().detail());
+  if (peer.link().state() == LinkState::kRefused && peer.link().detail() == ToString(peer.last_refusal())) {
+    status->set_refusal(static_cast<v1::SyncRefusal>(peer.last_refusal()));
+    // The peer also says so if no process answers at the address, which is the usual case.
+    if (peer.last_refusal() == Refusal::kNotAtAddress)
+      status->set_detail("the peer does not reach this node at its address");
+  }
   status->set_lag(LagOf(peer, replica));
   status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
@@ -939,7 +937,7 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     if (response->has_backup())
       response->mutable_backup()->set_refused(!CheckNotOutdated(*replica_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
-      if (peer.health() != v1::HEALTH_UNREACHABLE || LacksRoom(*replica_, peer))
+      if (peer.health() != v1::HEALTH_UNREACHABLE || peer.refusal() == v1::SYNC_REFUSAL_STORAGE)
         shared_settings_->FillPeer(&peer);
     }
     for (const security::Secret& secret : secrets) response->add_secret_tags(secret.Tag());
