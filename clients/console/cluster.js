@@ -34,8 +34,11 @@ function nameOf(node) {
 
 function stateOf(node) {
   if (node.error) return 'no answer';
+  const { pair } = node.status;
+  if (pair && !pair.primary) return 'no primary';
   if (node.status.state !== 'NODE_STATE_SERVING') return enumWord(node.status.state);
   if (node.status.writeRefusal) return 'no writes';
+  if (pair) return pair.primary === node.id ? 'primary' : 'replica';
   const counter = String(node.status.clock.counter ?? 0);
   if (isTime(counter)) return counterOf(counter).slice(-12);
   return `clock ${counter.length > 7 ? `…${counter.slice(-5)}` : counter}`;

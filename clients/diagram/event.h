@@ -51,7 +51,7 @@ struct Event {
     kStop,   // Shut down.
     kCrash,  // Ended without a shutdown.
     kGap,    // Events may be missing here.
-    kNote,   // A remark in `detail`: a link was cut, or a heartbeat has raised the clock.
+    kNote,   // A remark in `detail`, such as a cut link, a clock that a heartbeat has raised, or a claim.
   };
 
   Kind kind = Kind::kSend;
@@ -68,7 +68,9 @@ struct Event {
   // Hidden in diagrams by default.
   bool is_quiet = false;
   // "push", "catch-up", "full", "repair", "heartbeat", "greeting", "answer" or "refusal: gap"; for a write:
-  // "write", "delete", "expire" or "record".
+  // "write", "delete", "expire" or "record". For a call that a replica passes on: its type. For a note of a
+  // pair: "pass", "refusal", "wait", "confirmation", "claim", "granted", "refused", "unanswered", "undo",
+  // "replay", kNewRole, or "pair" for other news about the roles.
   std::string what;
   std::string refusal;            // For kReceive: why the node has not applied the message, if so.
   std::vector<std::string> keys;  // The first ones. Client keys only.
@@ -78,7 +80,16 @@ struct Event {
   // The vector clock, including this event, with keys "A" for the first process of node A in the trace and
   // "A/2", … for later ones. Empty if unknown.
   std::map<std::string, uint64_t> vector;
+
+  // Only the nodes of a pair report the following.
+  std::optional<bool> is_primary;          // Whether the node is the primary from this event on.
+  std::optional<uint64_t> client_counter;  // For a kSend that passes a client's request on: its counter.
+  std::string request_id;                  // Of a call. A retry has the same one.
+  std::string error;                       // The reason with which a call fails. `detail` may explain it.
 };
+
+// Event::what of the note in which a node becomes the primary, or stops being it.
+inline constexpr char kNewRole[] = "role";
 
 // Returns a note at a node, whose clock showed `counter` at that time.
 Event MakeNote(std::string node, uint64_t counter, std::string text);

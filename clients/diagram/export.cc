@@ -41,7 +41,8 @@ class Members {
   void Read(const char* name, uint64_t* value) {
     if (const Json* member = Find(name, &Json::is_number_unsigned, kCount)) *value = member->get<uint64_t>();
   }
-  void Read(const char* name, std::optional<uint64_t>* value) {
+  template <typename T>
+  void Read(const char* name, std::optional<T>* value) {
     if (object_.contains(name)) Read(name, &value->emplace());
   }
   void Read(const char* name, int64_t* value) {
@@ -131,6 +132,10 @@ absl::StatusOr<Event> ParseLine(absl::string_view text, size_t line) {
   members.Read("detail", &event.detail);
   members.Read("delay_ms", &event.delay_ms);
   members.Read("vector", &event.vector);
+  members.Read("is_primary", &event.is_primary);
+  members.Read("client_counter", &event.client_counter);
+  members.Read("request_id", &event.request_id);
+  members.Read("error", &event.error);
   if (!members.wrong().empty()) return Invalid(line, members.wrong());
   if (event.node.empty()) return Invalid(line, "\"node\" is missing or empty");
   return event;
@@ -158,6 +163,10 @@ std::string ToJsonLine(const Event& event) {
   if (!event.detail.empty()) object["detail"] = event.detail;
   if (event.delay_ms != 0) object["delay_ms"] = event.delay_ms;
   if (!event.vector.empty()) object["vector"] = event.vector;
+  if (event.is_primary.has_value()) object["is_primary"] = *event.is_primary;
+  if (event.client_counter) object["client_counter"] = *event.client_counter;
+  if (!event.request_id.empty()) object["request_id"] = event.request_id;
+  if (!event.error.empty()) object["error"] = event.error;
   return absl::StrCat(object.dump(-1, ' ', /*ensure_ascii=*/false, Json::error_handler_t::replace), "\n");
 }
 

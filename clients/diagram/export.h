@@ -16,6 +16,10 @@
 //   detail    string
 //   delay_ms  number
 //   vector    {process: number…}
+//   is_primary  true or false
+//   client_counter  number
+//   request_id  string
+//   error     string
 //
 // kind and node are always present. Other members are omitted if they equal those of an empty Event.
 #ifndef LAMPPOST_CLIENTS_DIAGRAM_EXPORT_H_

@@ -353,6 +353,10 @@ constexpr size_t kKeysNamed = 3;
 
 // "push x, y and 3 more", "heartbeat".
 std::string ContentOf(const Event& event) {
+  if (!event.error.empty()) {
+    return Printable(
+        absl::StrCat("the error ", event.error, event.detail.empty() ? "" : " (" + event.detail + ")"));
+  }
   const std::string keys = KeysOf(event);
   const std::string what = Printable(event.what);
   if (absl::string_view reason = what; absl::ConsumePrefix(&reason, "refusal: "))
@@ -378,7 +382,19 @@ std::string TimeOf(int64_t unix_us) {
 }
 
 bool IsReceipt(const Event& event) {
-  return event.kind == Event::Kind::kReceive || event.kind == Event::Kind::kRequest;
+  return event.kind == Event::Kind::kReceive || event.kind == Event::Kind::kRequest || event.client_counter;
+}
+
+// The end of a request id suffices to recognise a retry.
+std::string IdOf(const Event& event) {
+  constexpr size_t kShownMax = 6;
+  const std::string& id = event.request_id;
+  if (id.empty()) return "";
+  return Printable(id.size() > kShownMax ? ", id …" + id.substr(id.size() - kShownMax) : ", id " + id);
+}
+
+const char* RoleOf(const Event& event) {
+  return event.is_primary == true ? "(primary) " : "";
 }
 
 // Whether the detail of a write can follow the word "writes": "x = 10" can, and "x deleted" cannot.
@@ -394,15 +410,19 @@ std::string DelayOf(uint64_t delay_ms) {
 std::string PhraseOf(const Event& event) {
   switch (event.kind) {
     case Event::Kind::kSend:
+      if (event.client_counter) {
+        return absl::StrCat("passes a client's ", ContentOf(event), " on to ", Printable(event.message.to),
+                            IdOf(event));
+      }
       return absl::StrCat("sends ", ContentOf(event), " to ", Printable(event.message.to));
     case Event::Kind::kReceive:
       return absl::StrCat(
           "receives ", ContentOf(event), " from ", Printable(event.message.from),
           event.refusal.empty() ? "" : absl::StrCat(", but refuses it (", Printable(event.refusal), ")"));
     case Event::Kind::kRequest:
-      return absl::StrCat("receives ", Printable(event.what), " from a client");
+      return absl::StrCat("receives ", ContentOf(event), " from a client", IdOf(event));
     case Event::Kind::kResponse:
-      return absl::StrCat("sends ", Printable(event.what), " to a client");
+      return absl::StrCat("sends ", ContentOf(event), " to a client");
     case Event::Kind::kProgress:
       return "saves its progress";
     case Event::Kind::kWrite:
@@ -533,14 +553,14 @@ std::string LabelOf(const Point& point) {
     if (mark.kind != Event::Kind::kConflict)
       absl::StrAppend(&label, ": ", mark.kind == Event::Kind::kDrop ? "lost" : PhraseOf(mark));
   }
-  if (!IsReceipt(event) || RuleOf(event).empty()) return label;
+  if (!IsReceipt(event) || event.is_primary.has_value() || RuleOf(event).empty()) return label;
   return absl::StrCat(label, ": ", absl::StrReplaceAll(RuleOf(event), {{" ", "\u00a0"}}));  // Does not break.
 }
 
 std::string RuleOf(const Event& event) {
   const std::optional<uint64_t> previous = event.previous_counter;
   if (IsReceipt(event)) {
-    const uint64_t sent = event.message.counter;
+    const uint64_t sent = event.client_counter.value_or(event.message.counter);
     if (event.counter <= sent) return "";
     // Without previous_counter, the trace shows the receiver's own counter only if it was the higher one.
     const std::string own = event.counter - 1 > sent ? CounterText(event.counter - 1)
@@ -574,7 +594,7 @@ std::string LineTable::LineOf(const Event& event) {
   const std::string header = HeaderFor(event.counter);
   return header + Columns(event.unix_us == 0 ? "" : TimeOf(event.unix_us).substr(0, kMsDigitsEnd),
                           Printable(event.node), has_counter ? CounterText(event.counter) : "", RuleOf(event),
-                          words);
+                          RoleOf(event) + words);
 }
 
 std::string LineTable::Columns(absl::string_view time, absl::string_view node, absl::string_view counter,
@@ -599,7 +619,7 @@ std::string Describe(const Point& point) {
   const Event& event = point.event;
   std::string text = Printable(event.node);
   if (event.counter > 0) absl::StrAppend(&text, " ", event.counter);
-  absl::StrAppend(&text, ": ", PhraseOf(event));
+  absl::StrAppend(&text, ": ", RoleOf(event), PhraseOf(event));
   for (const Event& mark : point.marks) {
     // A mark that replaces its missing event has already been described.
     if (mark.kind != event.kind) absl::StrAppend(&text, "; ", PhraseOf(mark));
@@ -635,6 +655,7 @@ std::vector<std::pair<std::string, std::string>> FactsOf(const Point& point) {
                                 ", sent at ", event.message.counter, event.is_answer ? ", an answer" : ""));
   }
   add("what", Printable(event.what));
+  add("request id", Printable(event.request_id));
   add("keys", Printable(absl::StrJoin(event.keys, ", ")));
   if (event.entries > 0) add("versions", absl::StrCat(event.entries));
   for (const Event& mark : point.marks) add(NameOf(mark.kind), PhraseOf(mark));

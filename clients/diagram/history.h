@@ -111,7 +111,7 @@ bool IsRefusal(const Event& event);
 std::string KeysOf(const Event& event);
 
 // The label of an event in a drawing: "A writes x = 10", "A sends push x to B: lost". The label of a receipt
-// shows how its counter results from the receiver's own counter and that of the message.
+// shows how its counter results from the receiver's own counter and that of the message, except at a pair.
 std::string LabelOf(const Point& point);
 // Describes the first conflicts that the event has revealed, and counts the others.
 std::vector<std::string> ConflictsOf(const Point& point);
@@ -121,7 +121,8 @@ std::vector<std::string> ConflictsOf(const Point& point);
 std::string RuleOf(const Event& event);
 
 // Formats events for a terminal. The columns are the time in UTC, the node, the counter, its rule, and the
-// event in words. They grow with the counters. All lines end with a newline.
+// event in words, after "(primary)" at the primary of a pair. They grow with the counters. All lines end with
+// a newline.
 class LineTable {
  public:
   // Returns the header if there has been none yet, or if this counter needs wider columns. Otherwise "".

@@ -138,6 +138,14 @@ bool IsAbout(const Point& point, const KeyFilter& filter) {
                      [&](const Event& mark) { return IsAbout(mark, filter); });
 }
 
+bool IsAboutNode(const Event& event) {
+  return IsOfProcess(event.kind) && event.keys.empty();
+}
+
+bool IsBold(const Event& event) {
+  return event.kind == Event::Kind::kWrite || (event.kind == Event::Kind::kNote && event.what == kNewRole);
+}
+
 bool IsQuiet(const Point& point) {
   return point.event.is_quiet && std::none_of(point.marks.begin(), point.marks.end(), [](const Event& mark) {
            return mark.kind == Event::Kind::kConflict;
@@ -150,7 +158,7 @@ View Choose(const History& history, const DrawOptions& options) {
   Choice chosen(history.points.size(), false);
   for (size_t i = 0; i < history.points.size(); ++i) {
     const Point& point = history.points[i];
-    about[i] = IsOfProcess(point.event.kind) || IsAbout(point, options.keys);
+    about[i] = IsAboutNode(point.event) || IsAbout(point, options.keys);
     chosen[i] = about[i] && (options.quiet == Quiet::kShown || !IsQuiet(point));
   }
   if (options.quiet == Quiet::kHidden) HideRepetitions(history, chosen);
@@ -226,7 +234,7 @@ Layout Arrange(const History& history, const View& view, double width, double he
     PlacedEvent event;
     event.point = index;
     event.spot = {layout.lanes[point.lane].x, top + Metrics::kRow / 2};
-    event.label = Wrap(LabelOf(point), point.event.kind == Event::Kind::kWrite ? label_em / kBold : label_em);
+    event.label = Wrap(LabelOf(point), IsBold(point.event) ? label_em / kBold : label_em);
     for (const std::string& conflict : ConflictsOf(point)) {
       for (std::string& line : Wrap(conflict, label_em)) event.conflicts.push_back(std::move(line));
     }

@@ -40,8 +40,8 @@ struct DrawOptions {
   std::string title;     // May be empty.
   std::string subtitle;  // May be empty.
   Quiet quiet = Quiet::kHidden;
-  // Draws only messages, writes and conflicts with matching keys. Starts, stops, crashes and gaps are always
-  // drawn.
+  // Draws only messages, writes and conflicts with matching keys. Starts, stops, crashes, gaps, and notes
+  // without keys are always drawn.
   KeyFilter keys;
   size_t events_max = 2'000;  // Draws only the first ones, and states how many are omitted.
   std::optional<Window> window;
@@ -65,6 +65,12 @@ View Choose(const History& history, const DrawOptions& options);
 // Returns whether the event or one of its marks has a key that matches the filter.
 bool IsAbout(const Point& point, const KeyFilter& filter);
 bool IsAbout(const Event& event, const KeyFilter& filter);
+
+// Whether the event concerns its node as a whole, so that every filter of keys keeps it.
+bool IsAboutNode(const Event& event);
+
+// Whether the label of the event stands out: a write, or a change of the primary.
+bool IsBold(const Event& event);
 
 // Returns whether the event is quiet and has not revealed a conflict.
 bool IsQuiet(const Point& point);

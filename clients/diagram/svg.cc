@@ -13,6 +13,7 @@
 #include "clients/diagram/svg_parts.h"
 #include "clients/diagram/viewer_assets.h"
 #include "nlohmann/json.hpp"
+#include "services/clock/clock.h"
 
 namespace lamppost::diagram {
 namespace {
@@ -40,6 +41,8 @@ class Drawing {
  private:
   std::string Head() const;
   std::string Lanes();
+  std::string Bands(size_t lane);
+  bool IsHybridPair() const;
   std::string LaneHeads(double top) const;
   std::string Stripes() const;
   std::string EventAt(const PlacedEvent& event);
@@ -83,9 +86,41 @@ std::string Drawing::Head() const {
                    Fit(Printable(options_.subtitle), room / kNoteFont));
     text += '\n';
   }
-  return text +
-         TextAt({Metrics::kMargin, HeadTop() - 5}, Anchor::kStart, "note", "↓ Lamport counter, not time") +
-         "\n";
+  const char* const axis = IsHybridPair() ? "↓ Hybrid clock: a Lamport counter that keeps up with UTC"
+                                          : "↓ Lamport counter, not time";
+  return text + TextAt({Metrics::kMargin, HeadTop() - 5}, Anchor::kStart, "note", axis) + "\n";
+}
+
+bool Drawing::IsHybridPair() const {
+  return std::any_of(history_.points.begin(), history_.points.end(), [](const Point& point) {
+    return point.event.is_primary.has_value() && IsHybridCounter(point.event.counter);
+  });
+}
+
+// Marks the rows in which the node is the primary. Events above the first row tell how it begins.
+std::string Drawing::Bands(size_t lane) {
+  const size_t last = view_.points.empty() ? 0 : *std::max_element(view_.points.begin(), view_.points.end());
+  std::string bands;
+  bool is_primary = false;
+  double top = layout_.lanes_top;
+  double y = top;
+  const auto become = [&](bool is_now) {
+    if (std::exchange(is_primary, is_now) == is_now) return;
+    if (!is_now && y > top) bands += PrimaryBand(layout_.lanes[lane].x, top, y);
+    top = y;
+  };
+  for (const size_t index : history_.lanes[lane].points) {
+    if (index > last) break;
+    const Event& event = history_.points[index].event;
+    if (layout_.event_of[index] != Arrow::kNowhere) y = layout_.events[layout_.event_of[index]].spot.y;
+    const bool ends = event.kind == Event::Kind::kStop || event.kind == Event::Kind::kCrash;
+    become(event.is_primary.value_or(is_primary && !ends));
+  }
+  y = layout_.lanes_bottom;
+  become(false);
+  if (bands.empty()) return "";
+  used_.insert(Sign::kPrimary);
+  return Tinted(lane, bands);
 }
 
 // Draws a line for each lane. It is dotted from a stop or crash to the next start, and before a start that is
@@ -98,6 +133,7 @@ std::string Drawing::Lanes() {
   }
   std::string lines;
   for (size_t lane = 0; lane < history_.lanes.size(); ++lane) {
+    lines += Bands(lane);
     double from = layout_.lanes_top;
     bool is_away = view_.begins_down[lane];
     const auto until = [&](double y) {
@@ -156,9 +192,7 @@ std::string Drawing::TextOf(const PlacedEvent& placed) const {
       y += Metrics::kLine;
     }
   };
-  add(placed.label, event.kind == Event::Kind::kWrite ? "label write"
-                    : IsOfProcess(event.kind)         ? "label remark"
-                                                      : "label");
+  add(placed.label, IsBold(event) ? "label write" : IsOfProcess(event.kind) ? "label remark" : "label");
   add(placed.conflicts, "label conflict");
   return text;
 }
@@ -175,7 +209,11 @@ std::string Drawing::EventAt(const PlacedEvent& event) {
 
 std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
-  if (!view_.points.empty()) {
+  if (!view_.points.empty() && IsHybridPair()) {
+    notes.push_back(
+        "A hybrid clock counts events, and each write also advances it to the wall clock. So an effect has a "
+        "higher counter than its cause, but a counter can be older than its event.");
+  } else if (!view_.points.empty()) {
     notes.push_back(
         "Rows follow the Lamport counters, not the time. Hidden events use the numbers in between.");
   }

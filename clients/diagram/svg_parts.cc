@@ -90,6 +90,7 @@ std::string MessageSample(Sign sign, Spot at) {
 }
 
 std::string Sample(Sign sign, Spot at) {
+  if (sign == Sign::kPrimary) return PrimaryBand(at.x, at.y - 9, at.y + 9);
   if (sign == Sign::kAway) return LineAt({at.x, at.y - 10}, {at.x, at.y + 10}, "lane away");
   if (sign > Sign::kAway) return MessageSample(sign, at);
   return Glyph(sign, at);
@@ -115,6 +116,8 @@ absl::string_view Meaning(Sign sign) {
       return "events may be missing";
     case Sign::kNote:
       return "note";
+    case Sign::kPrimary:
+      return "is the primary";
     case Sign::kAway:
       return "not running";
     case Sign::kMessage:
@@ -188,6 +191,12 @@ std::string Glyph(Sign sign, Spot at) {
     default:
       return Circle(at, Metrics::kGlyph - 1, "hollow");
   }
+}
+
+std::string PrimaryBand(double x, double top, double bottom) {
+  return absl::StrCat(
+      "<path class=\"band\" stroke=\"currentColor\" stroke-opacity=\".25\" stroke-width=\"18\" d=\"M",
+      At({x, top}, 0, 0), "V", Number(bottom), "\"/>");
 }
 
 std::string LostCross(Spot at) {

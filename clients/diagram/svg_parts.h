@@ -23,6 +23,7 @@ enum class Sign {
   kCrash,
   kGap,
   kNote,
+  kPrimary,
   kAway,
   kMessage,
   kDelayed,
@@ -41,6 +42,8 @@ Sign SignOf(Event::Kind kind);
 
 // Draws the symbol of an event.
 std::string Glyph(Sign sign, Spot at);
+// Draws the band around a lane while its node is the primary.
+std::string PrimaryBand(double x, double top, double bottom);
 // Draws the cross at the end of a lost message.
 std::string LostCross(Spot at);
 

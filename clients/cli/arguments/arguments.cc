@@ -72,20 +72,22 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
 
 void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
   CLI::App* scenario =
-      app->add_subcommand("scenario", "Inject faults into a cluster and check its guarantees");
+      app->add_subcommand("scenario", "Inject faults into a cluster or pair, and check its guarantees");
   scenario
       ->add_option("NAME", arguments->name,
                    "A: delayed replication; B: two disconnected nodes write the "
-                   "same key; C: an outage of one node; all: all three")
+                   "same key; C: an outage of one node; all: these three; failover: a pair loses its "
+                   "primary, and a client retries")
       ->required()
-      ->check(CLI::IsMember({"A", "B", "C", "all"}))
-      ->type_name("A|B|C|all");
+      ->check(CLI::IsMember({"A", "B", "C", "all", "failover"}))
+      ->type_name("A|B|C|all|failover");
   scenario
       ->add_option("--draw", arguments->draw_directory,
                    "Draw each scenario as DIR/scenario-NAME.svg, .html, .shiviz and .jsonl")
       ->type_name("DIR");
   scenario->footer(
-      "Needs three members that were started with --enable-faults. Writes keys that begin with scenario/.\n"
+      "Needs nodes that were started with --enable-faults: three members, or for failover a pair with a\n"
+      "witness. That scenario changes the primary. Writes keys that begin with scenario/.\n"
       "At the end, deletes these keys and removes its faults. Exit code 3: the scenario could not run, or a\n"
       "guarantee was violated.");
 }

@@ -47,7 +47,7 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments);
 
 // Arguments of the scenario command.
 struct ScenarioArguments {
-  std::string name;            // "A", "B", "C" or "all".
+  std::string name;            // "A", "B", "C", "all" or "failover".
   std::string draw_directory;  // Where to draw each scenario; empty: no drawing.
 };
 

@@ -300,7 +300,7 @@ class ScenarioArgumentsTest : public ArgumentsFixture {
 };
 
 TEST_F(ScenarioArgumentsTest, AcceptsAScenarioNameOrAll) {
-  for (const char* name : {"A", "B", "C", "all"}) {
+  for (const char* name : {"A", "B", "C", "all", "failover"}) {
     const ParsedArguments parsed = Parse({name});
     ASSERT_TRUE(parsed.arguments.has_value()) << parsed.error;
     EXPECT_EQ(parsed.arguments->verb, Verb::kScenario);

@@ -80,7 +80,8 @@ TEST_F(VerdictTest, TellsAClosedPortFromANewNodeBesideAMemberThatHasNeverStarted
   const auto first_finding = [](const std::string& address, bool does_c_list_it) {
     const std::string entry = absl::StrCat("peers { address: '", address, "' ", kLost, "}");
     const std::string of_c = "state: NODE_STATE_NOT_A_MEMBER " + (does_c_list_it ? entry : "");
-    return JudgeCluster({Answer('C', "A", of_c, kRefused + std::string("UNKNOWN_MEMBER")), Answer('A', "", entry)})
+    return JudgeCluster(
+               {Answer('C', "A", of_c, kRefused + std::string("UNKNOWN_MEMBER")), Answer('A', "", entry)})
         .findings.at(0)
         .text;
   };

@@ -36,12 +36,14 @@ struct Scenario {
   const char* name;
   const char* title;
   absl::Status (*run)(ScenarioRunner* runner);
+  bool needs_pair = false;
 };
 
 constexpr Scenario kScenarios[] = {
     {"A", "A. Delayed replication", RunDelayScenario},
     {"B", "B. Concurrent writes", RunConcurrentWritesScenario},
     {"C", "C. An outage", RunOutageScenario},
+    {"failover", "A fail-over and a retry", RunFailoverScenario, /*needs_pair=*/true},
 };
 
 std::vector<TraceOutput> OutputsOf(const std::string& directory, const std::string& name) {
@@ -131,7 +133,7 @@ struct ScenarioSelection {
 absl::StatusOr<ScenarioSelection> SelectScenarios(const ScenarioArguments& arguments) {
   ScenarioSelection selection;
   for (const Scenario& scenario : kScenarios) {
-    if (arguments.name != "all" && arguments.name != scenario.name) continue;
+    if (arguments.name == "all" ? scenario.needs_pair : arguments.name != scenario.name) continue;
     std::optional<TraceWriter> writer;
     if (!arguments.draw_directory.empty()) {
       std::error_code error;
@@ -170,7 +172,9 @@ int RunScenario(Context* context) {
   if (!selection.ok()) return context->ReportUsage(selection.status().message());
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
   if (!directory.ok()) return ReportFailed(context, directory.status());
-  const auto runner = ScenarioRunner::Open(context, *directory);
+  const auto runner = selection->scenarios.front().first.needs_pair
+                          ? ScenarioRunner::OpenPair(context, *directory)
+                          : ScenarioRunner::Open(context, *directory);
   if (!runner.ok()) return ReportFailed(context, runner.status());
   absl::Status status;
   std::thread scenario_thread([&] {
@@ -214,20 +218,50 @@ absl::Status ScenarioRunner::UnexpectedResult(const std::string& what) {
 absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::Open(Context* context,
                                                                      const Directory& directory) {
   if (directory.entries().size() < kScenarioNodes) {
-    return FailedPrecondition(reasons::kTooFewMembers,
-                              absl::StrCat("a scenario needs three members, but the cluster has only ",
-                                           directory.entries().size()));
+    return FailedPrecondition(
+        reasons::kTooFewMembers,
+        absl::StrCat("this scenario needs three members, but there are only ", directory.entries().size(),
+                     "; at a pair with a witness, run 'lamppost scenario failover'"));
   }
+  std::unique_ptr<ScenarioRunner> runner = OfFirst(kScenarioNodes, context, directory);
+  if (absl::Status status = runner->CheckUnused(); !status.ok()) return status;
+  return runner;
+}
+
+absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::OpenPair(Context* context,
+                                                                         const Directory& directory) {
+  const auto refuse = [](const std::string& why) {
+    return FailedPrecondition(reasons::kShapeMismatch,
+                              absl::StrCat("this scenario needs a pair with a witness, but ", why,
+                                           "; docs/labs/failover.md shows how to start one"));
+  };
+  const size_t count = directory.entries().size();
+  if (count != 2) return refuse(count == 1 ? "there is only one member" : "the nodes are a cluster");
+  std::unique_ptr<ScenarioRunner> runner = OfFirst(count, context, directory);
+  for (ScenarioNode& node : runner->nodes_) {
+    const auto status = node.client->Status(ShortCall());
+    if (!status.ok()) return status.status;
+    if (!status.response.has_pair()) return refuse("the nodes are a cluster");
+    if (!status.response.pair().has_witness()) return refuse(node.node_id + " runs without --witness");
+  }
+  if (absl::Status status = runner->CheckUnused(); !status.ok()) return status;
+  return runner;
+}
+
+std::unique_ptr<ScenarioRunner> ScenarioRunner::OfFirst(size_t count, Context* context,
+                                                        const Directory& directory) {
   std::vector<ScenarioNode> nodes;
-  for (size_t i = 0; i < kScenarioNodes; ++i) {
+  for (size_t i = 0; i < count; ++i) {
     const DirectoryEntry& entry = directory.entries()[i];
     nodes.push_back({entry.node_id, entry.address, context->MakeClientOf(entry.address, 2),
                      context->MakeAdminClientOf(entry.address)});
   }
-  std::unique_ptr<ScenarioRunner> runner(new ScenarioRunner(context, std::move(nodes)));
-  if (absl::Status status = runner->CheckFaults(); !status.ok()) return status;
-  if (absl::Status status = runner->CheckKeys(); !status.ok()) return status;
-  return runner;
+  return std::unique_ptr<ScenarioRunner>(new ScenarioRunner(context, std::move(nodes)));
+}
+
+absl::Status ScenarioRunner::CheckUnused() {
+  const absl::Status status = CheckFaults();
+  return status.ok() ? CheckKeys() : status;
 }
 
 absl::Status ScenarioRunner::CheckFaults() {
@@ -340,6 +374,37 @@ absl::Status ScenarioRunner::Delete(ScenarioNode& node, const std::string& key) 
   return deleted.status;
 }
 
+client::Result<kv::v1::IncrementResponse> ScenarioRunner::AttemptIncrement(ScenarioNode& node,
+                                                                           const std::string& key,
+                                                                           const std::string& request_id,
+                                                                           int64_t timeout_ms) {
+  client::Result<kv::v1::IncrementResponse> cancelled;
+  cancelled.status = Cancelled();
+  if (stopped_) return cancelled;
+  if (std::find(keys_.begin(), keys_.end(), key) == keys_.end()) keys_.push_back(key);
+  client::ClientOptions options = node.client->options();
+  options.timeout_ms = options.retry.attempt_timeout_ms = timeout_ms;
+  options.retry.attempts_max = 1;
+  client::CallOptions call;
+  call.request_id = request_id;
+  return client::Client(std::move(options), node.client->environment()).Increment(key, 1, call);
+}
+
+absl::StatusOr<kv::v1::DetailedVersion> ScenarioRunner::ReadCopy(ScenarioNode& node, const std::string& key) {
+  if (stopped_) return Cancelled();
+  kv::v1::ExplainRequest request;
+  request.set_key(key);
+  const auto explained = node.admin->Explain(request, ShortCall());
+  if (!explained.ok()) return explained.status;
+  return explained.response.current();
+}
+
+absl::StatusOr<kv::v1::PairStatus> ScenarioRunner::ReadPair(ScenarioNode& node) {
+  const auto status = node.client->Status(ShortCall());
+  if (!status.ok()) return status.status;
+  return status.response.pair();
+}
+
 absl::StatusOr<std::string> ScenarioRunner::Read(ScenarioNode& node, const std::string& key) {
   if (stopped_) return Cancelled();
   // The reader knows of the writes at the other nodes, so a drawing must show its stale read after them.
@@ -373,8 +438,9 @@ absl::StatusOr<std::string> ScenarioRunner::ReadAfter(ScenarioNode& node, const 
 }
 
 absl::Status ScenarioRunner::Await(const std::string& what,
-                                   const std::function<absl::StatusOr<bool>()>& condition) {
-  const int64_t until_ms = time().NowMs() + kStepTimeoutMs;
+                                   const std::function<absl::StatusOr<bool>()>& condition,
+                                   int64_t timeout_ms) {
+  const int64_t until_ms = time().NowMs() + timeout_ms;
   absl::Status last_error;
   while (!stopped_) {
     const absl::StatusOr<bool> result = condition();
@@ -382,7 +448,7 @@ absl::Status ScenarioRunner::Await(const std::string& what,
     last_error = result.status();
     if (time().NowMs() >= until_ms) {
       return UnexpectedResult(
-          absl::StrCat("not reached within ", kStepTimeoutMs / 1000, " s: ", what,
+          absl::StrCat("not reached within ", timeout_ms / 1000, " s: ", what,
                        last_error.ok() ? "" : absl::StrCat("; last error: ", last_error.message())));
     }
     time().SleepMs(kPollMs);
@@ -417,7 +483,8 @@ absl::Status ScenarioRunner::CleanUp() {
     resolve.set_key(key);
     resolve.set_keep_winner(true);
     a().admin->ResolveConflict(resolve, ShortCall());  // Fails for most keys, because they have no conflict.
-    const auto deleted = deleter->Delete(key, ShortCall());
+    // A pair needs a moment to find its primary after the faults.
+    const auto deleted = deleter->Delete(key, {kStepTimeoutMs});
     if (first.ok()) first = deleted.status;
   }
   return first;

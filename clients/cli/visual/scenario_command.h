@@ -1,4 +1,5 @@
-// Runs scenarios on three members of a cluster, injects faults into their links, and describes each step.
+// Runs scenarios on three members of a cluster or on a pair, injects faults into their links, and describes
+// each step.
 #ifndef LAMPPOST_CLIENTS_CLI_VISUAL_SCENARIO_COMMAND_H_
 #define LAMPPOST_CLIENTS_CLI_VISUAL_SCENARIO_COMMAND_H_
 
@@ -19,7 +20,7 @@
 
 namespace lamppost::cli {
 
-// One of the three members that take part in a scenario.
+// A member that takes part in a scenario.
 struct ScenarioNode {
   std::string node_id;
   Address address;
@@ -38,10 +39,13 @@ class ScenarioRunner {
   // keys of scenarios. The context must outlive this object. FAILED_PRECONDITION: FAULTS_DISABLED,
   // TOO_FEW_MEMBERS, FAULTS_PRESENT, KEYS_PRESENT.
   static absl::StatusOr<std::unique_ptr<ScenarioRunner>> Open(Context* context, const Directory& directory);
+  // Selects both nodes of a pair with a witness, and checks the same. SHAPE_MISMATCH for any other set-up.
+  static absl::StatusOr<std::unique_ptr<ScenarioRunner>> OpenPair(Context* context,
+                                                                  const Directory& directory);
 
   ScenarioNode& a() { return nodes_[0]; }
   ScenarioNode& b() { return nodes_[1]; }
-  ScenarioNode& c() { return nodes_[2]; }
+  ScenarioNode& c() { return nodes_[2]; }  // Not at a pair.
   std::vector<ScenarioNode>& nodes() { return nodes_; }
   client::TimeSource& time() { return context_->time(); }
 
@@ -66,6 +70,13 @@ class ScenarioRunner {
   absl::StatusOr<kv::v1::PutResponse> Put(ScenarioNode& node, const std::string& key,
                                           const std::string& value, uint32_t replicas = 1);
   absl::Status Delete(ScenarioNode& node, const std::string& key);
+  // Makes a single attempt to add 1, as a client that has seen nothing yet.
+  client::Result<kv::v1::IncrementResponse> AttemptIncrement(ScenarioNode& node, const std::string& key,
+                                                             const std::string& request_id,
+                                                             int64_t timeout_ms);
+  // Returns the node's own version of the key, even if the node may not serve.
+  absl::StatusOr<kv::v1::DetailedVersion> ReadCopy(ScenarioNode& node, const std::string& key);
+  absl::StatusOr<kv::v1::PairStatus> ReadPair(ScenarioNode& node);
   // Returns the current value of the key, or an empty string if there is none.
   absl::StatusOr<std::string> Read(ScenarioNode& node, const std::string& key);
   // Marks the latest Read as stale in the drawing.
@@ -74,9 +85,10 @@ class ScenarioRunner {
   absl::StatusOr<std::string> ReadAfter(ScenarioNode& node, const std::string& key,
                                         const kv::v1::Session& session);
 
-  // Evaluates `condition` until it returns true. FAILED_PRECONDITION (NOT_AS_PROMISED) after kStepTimeoutMs,
+  // Evaluates `condition` until it returns true. FAILED_PRECONDITION (NOT_AS_PROMISED) after the timeout,
   // with the last error of `condition`.
-  absl::Status Await(const std::string& what, const std::function<absl::StatusOr<bool>()>& condition);
+  absl::Status Await(const std::string& what, const std::function<absl::StatusOr<bool>()>& condition,
+                     int64_t timeout_ms = kStepTimeoutMs);
   // Waits until all nodes have converged.
   absl::Status AwaitConverged();
   // Removes the faults, resolves the conflicts of the scenario's keys, and deletes the keys.
@@ -88,6 +100,8 @@ class ScenarioRunner {
  private:
   ScenarioRunner(Context* context, std::vector<ScenarioNode> nodes)
       : context_(context), nodes_(std::move(nodes)) {}
+  static std::unique_ptr<ScenarioRunner> OfFirst(size_t count, Context* context, const Directory& directory);
+  absl::Status CheckUnused();
   absl::Status CheckFaults();
   absl::Status CheckKeys();
   void NoteFault(const ScenarioNode& node, uint64_t counter, const std::string& to,
@@ -109,6 +123,7 @@ class ScenarioRunner {
 absl::Status RunDelayScenario(ScenarioRunner* runner);             // Scenario A.
 absl::Status RunConcurrentWritesScenario(ScenarioRunner* runner);  // Scenario B.
 absl::Status RunOutageScenario(ScenarioRunner* runner);            // Scenario C.
+absl::Status RunFailoverScenario(ScenarioRunner* runner);          // REQUIRES: a runner from OpenPair.
 
 }  // namespace lamppost::cli
 

@@ -16,6 +16,7 @@
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/visual/commands.h"
+#include "clients/cli/visual/pair_events.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "services/common/error.h"
@@ -104,7 +105,7 @@ absl::StatusOr<std::vector<diagram::Event>> TraceNodes(Context* context) {
 
 // Whether a line shows the event.
 bool IsPrinted(const diagram::Event& event, const diagram::KeyFilter& keys) {
-  const bool is_of_node = diagram::IsOfProcess(event.kind) && !event.is_quiet;
+  const bool is_of_node = diagram::IsAboutNode(event) && !event.is_quiet;
   return is_of_node || diagram::IsAbout(event, keys);
 }
 
@@ -251,7 +252,7 @@ std::string WhatOf(const TraceEvent& event) {
 
 // A refused message has no keys, because the receiver has not looked at them.
 bool IsQuiet(const TraceEvent& event) {
-  return event.keys().empty() && event.refusal() == kv::v1::SYNC_REFUSAL_UNSPECIFIED;
+  return event.keys().empty() && event.refusal() == kv::v1::SYNC_REFUSAL_UNSPECIFIED && !IsOfFailover(event);
 }
 
 // Returns whether the event reports a fault of a message that was sent earlier.
@@ -260,7 +261,8 @@ bool IsMessageFault(const TraceEvent& event) {
          event.kind() == kv::v1::TRACE_EVENT_KIND_DUPLICATE;
 }
 
-Event EventOf(const std::string& node_id, const TraceEvent& traced) {
+// Returns the event with the fields that both shapes report.
+Event CommonPartOf(const std::string& node_id, const TraceEvent& traced) {
   Event event;
   event.kind = KindOf(traced.kind());
   event.node = node_id;
@@ -293,6 +295,14 @@ Event EventOf(const std::string& node_id, const TraceEvent& traced) {
   // The receiver has dropped the message, but the diagram shows the drop in the lane of the sender.
   event.node = traced.peer();
   event.counter = traced.sent_counter();
+  return event;
+}
+
+// `was_primary`: see AddPairFacts.
+Event EventOf(const std::string& node_id, const TraceEvent& traced, std::optional<bool> was_primary = {}) {
+  Event event = CommonPartOf(node_id, traced);
+  // A fault is reported later than its message, or by the other node, so its role would mislead.
+  if (!IsMessageFault(traced)) AddPairFacts(traced, was_primary, &event);
   return event;
 }
 
@@ -355,6 +365,7 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
   Node& node = nodes_[index];
   const bool is_new_process = node.boot_id != message.boot_id();
   if (is_new_process) node.counter = message.clock().counter();
+  if (is_new_process) node.is_primary.reset();
   if (is_new_process && (node.boot_id || (node.is_broken && MicrosOf(message.started_at()) > began_unix_us_)))
     Hold(node.counter, NodeEvent(Event::Kind::kStart, node.node_id, MicrosOf(message.started_at()), ""));
   // A node is traced only a moment after its start.
@@ -365,7 +376,8 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
     if (held_.size() >= kHeldMax) return HoldGap(&node);
     node.has_gap = false;
     if (!IsMessageFault(traced)) node.counter = traced.counter();
-    Event event = EventOf(node.node_id, traced);
+    Event event = EventOf(node.node_id, traced, node.is_primary);
+    if (traced.kind() == kv::v1::TRACE_EVENT_KIND_PAIR) node.is_primary = event.is_primary;
     const uint64_t counter = event.counter;
     Hold(counter, std::move(event));
   }
@@ -558,6 +570,7 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
                               const MessageFaults& faults, diagram::Quiet quiet,
                               std::vector<Event>* events) const {
   auto gap = process.gaps.begin();
+  std::optional<bool> is_primary;  // By the latest PAIR note.
   for (size_t i = 0; i <= process.events.size(); ++i) {
     if (gap != process.gaps.end() && *gap == i) {
       events->push_back(NodeEvent(Event::Kind::kGap, node.node_id, 0, "events may be missing"));
@@ -565,7 +578,8 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
     }
     if (i == process.events.size() || IsMessageFault(process.events[i])) continue;
     if (quiet == diagram::Quiet::kHidden && IsQuiet(process.events[i])) continue;
-    Event event = EventOf(node.node_id, process.events[i]);
+    Event event = EventOf(node.node_id, process.events[i], is_primary);
+    if (process.events[i].kind() == kv::v1::TRACE_EVENT_KIND_PAIR) is_primary = event.is_primary;
     event.unix_us += node.behind_us.value_or(0);
     for (const kv::v1::VectorEntry& entry : process.events[i].vector()) {
       event.vector[names.at({entry.node_id(), entry.boot_id()})] = entry.events();

@@ -77,7 +77,8 @@ class TracePrinter : public client::TraceReceiver {
     std::optional<uint64_t> boot_id;
     uint64_t counter = 0;  // Of its latest event or message.
     bool is_broken = false;
-    bool has_gap = false;  // Its latest line says that events are missing.
+    std::optional<bool> is_primary;  // By its latest PAIR note.
+    bool has_gap = false;            // Its latest line says that events are missing.
   };
   // The counter; whether the line is no event of a clock; the node; whether the line is a mark.
   using Order = std::tuple<uint64_t, bool, std::string, bool>;

@@ -1,0 +1,122 @@
+#include "clients/cli/visual/pair_events.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "clients/diagram/history.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::cli {
+namespace {
+
+struct PairNote {
+  const char* what;  // See diagram::Event::what.
+  std::string words;
+};
+
+// Returns what an error tells a client about its attempt, or an empty text.
+const char* MeaningOfError(const std::string& error) {
+  if (error == reasons::kNoPrimary) return "attempt refused";
+  return error == reasons::kPrimaryLost ? "outcome unknown" : "";
+}
+
+PairNote NoteOnRoles(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, bool is_primary) {
+  const std::string& detail = traced.detail();
+  if (was_primary.value_or(is_primary) != is_primary) {
+    return {diagram::kNewRole, absl::StrCat(is_primary ? "becomes the primary" : "is no longer the primary",
+                                            detail.empty() ? "" : "; ", detail)};
+  }
+  if (!detail.empty()) return {"pair", detail};
+  if (is_primary) return {"pair", "is the primary"};
+  return {"pair", traced.primary().empty() ? "has no primary" : "is the replica of " + traced.primary()};
+}
+
+std::string WordsOfReplay(const kv::v1::TraceEvent& traced) {
+  std::string words = "knows the request id, and repeats the first result";
+  const std::string& result = traced.error().empty() ? traced.detail() : traced.error();
+  if (!result.empty()) absl::StrAppend(&words, ", ", result);
+  if (traced.write_counter() == 0) return words;
+  return absl::StrCat(words, ", which ", traced.peer(), " wrote at ",
+                      diagram::CounterText(traced.write_counter()));
+}
+
+// Returns nullopt for an event with a counter of its own.
+std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary,
+                                   const diagram::Event& event) {
+  const std::string& peer = traced.peer();
+  const std::string& detail = traced.detail();
+  switch (traced.kind()) {
+    case kv::v1::TRACE_EVENT_KIND_PASS_UNCHANGED:
+      return PairNote{
+          "pass", absl::StrCat("passes a client's ", detail, " on to ", peer, ", with the client's counter")};
+    case kv::v1::TRACE_EVENT_KIND_REFUSAL:
+      return PairNote{"refusal",
+                      absl::StrCat("refuses a call ", peer.empty() ? "of a client" : "from " + peer, " with ",
+                                   traced.error())};
+    case kv::v1::TRACE_EVENT_KIND_WAIT:
+      return PairNote{"wait", absl::StrCat("holds its answer until ", peer, " confirms ", detail)};
+    case kv::v1::TRACE_EVENT_KIND_CONFIRMATION:
+      return PairNote{"confirmation", absl::StrCat("may answer, because ", peer, " has confirmed ", detail)};
+    case kv::v1::TRACE_EVENT_KIND_CLAIM:
+      return PairNote{"claim", "asks the witness for the right to serve alone"};
+    case kv::v1::TRACE_EVENT_KIND_CLAIM_GRANTED:
+      return PairNote{"granted", "the witness agrees"};
+    case kv::v1::TRACE_EVENT_KIND_CLAIM_REFUSED:
+      return PairNote{"refused", "the witness refuses"};
+    case kv::v1::TRACE_EVENT_KIND_CLAIM_UNANSWERED:
+      return PairNote{"unanswered", "the witness does not answer"};
+    case kv::v1::TRACE_EVENT_KIND_PAIR:
+      return NoteOnRoles(traced, was_primary, event.is_primary == true);
+    case kv::v1::TRACE_EVENT_KIND_UNDO:
+      return PairNote{"undo", absl::StrCat("undoes its unacknowledged writes of ", diagram::KeysOf(event))};
+    case kv::v1::TRACE_EVENT_KIND_REPLAY:
+      return PairNote{"replay", WordsOfReplay(traced)};
+    default:
+      return std::nullopt;
+  }
+}
+
+// Turns the event of a call into one end of a message, if the other end is the peer.
+void ConnectCall(const kv::v1::TraceEvent& traced, diagram::Event* event) {
+  const bool is_pass = traced.kind() == kv::v1::TRACE_EVENT_KIND_PASS_ON;
+  if (is_pass) event->client_counter = traced.sent_counter();
+  if (is_pass || traced.kind() == kv::v1::TRACE_EVENT_KIND_RESPONSE) {
+    event->kind = diagram::Event::Kind::kSend;
+    event->message = {event->node, traced.peer(), traced.counter()};
+  } else {
+    event->kind = diagram::Event::Kind::kReceive;
+    event->message = {traced.peer(), event->node, traced.sent_counter()};
+  }
+}
+
+bool IsOfCall(kv::v1::TraceEventKind kind) {
+  return kind == kv::v1::TRACE_EVENT_KIND_REQUEST || kind == kv::v1::TRACE_EVENT_KIND_RESPONSE ||
+         kind == kv::v1::TRACE_EVENT_KIND_PASS_ON || kind == kv::v1::TRACE_EVENT_KIND_PEER_RESPONSE;
+}
+
+}  // namespace
+
+bool IsOfFailover(const kv::v1::TraceEvent& traced) {
+  return !traced.error().empty() ||
+         (traced.kind() >= kv::v1::TRACE_EVENT_KIND_CLAIM && traced.kind() <= kv::v1::TRACE_EVENT_KIND_UNDO);
+}
+
+void AddPairFacts(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, diagram::Event* event) {
+  if (!traced.has_primary()) return;
+  event->is_primary = traced.primary() == event->node;
+  event->request_id = traced.request_id();
+  event->error = traced.error();
+  if (std::optional<PairNote> note = PairNoteOf(traced, was_primary, *event)) {
+    event->kind = diagram::Event::Kind::kNote;
+    event->what = note->what;
+    event->detail = std::move(note->words);
+    event->previous_counter.reset();
+    event->message = {};
+  } else if (IsOfCall(traced.kind())) {
+    event->what = traced.detail();
+    event->detail = MeaningOfError(traced.error());
+    if (!traced.peer().empty()) ConnectCall(traced, event);
+  }
+}
+
+}  // namespace lamppost::cli

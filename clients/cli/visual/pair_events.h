@@ -1,0 +1,23 @@
+// Turns the trace events that only the nodes of a pair report into events of a diagram. A call that the
+// replica passes on becomes a message, and each step of a fail-over becomes a note in words. Pure.
+#ifndef LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
+#define LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
+
+#include <optional>
+#include <string>
+
+#include "clients/diagram/event.h"
+#include "lamppost/kv/v1/trace.pb.h"
+
+namespace lamppost::cli {
+
+// Whether the event matters even without a key: an error, a claim or a change of the primary.
+bool IsOfFailover(const kv::v1::TraceEvent& traced);
+
+// Completes an event that already has the fields which a cluster reports, too. Changes nothing in a cluster.
+// `was_primary`: the role in the node's previous PAIR note, if there is one.
+void AddPairFacts(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, diagram::Event* event);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
