@@ -96,7 +96,8 @@ uint64_t CallContext::Tick(const google::protobuf::Descriptor* type, std::shared
 
 void CallContext::ReportResponse(uint64_t counter, const google::protobuf::Descriptor* type,
                                  std::shared_ptr<const CallLabel> label, const absl::Status& error) const {
-  if (on_event_) on_event_({CallEvent::Kind::kResponse, type, counter, counter - 1, 0, std::move(label), error});
+  if (on_event_)
+    on_event_({CallEvent::Kind::kResponse, type, counter, counter - 1, 0, std::move(label), error});
 }
 
 uint64_t CallContext::Note(CallEvent event) const {

@@ -172,7 +172,8 @@ namespace {
 constexpr char kLinkFaultFooter[] =
     R"(Link faults affect the messages between nodes, which must have been started with --enable-faults. A
 fault applies to both directions unless --one-way is given, and lasts until it is cleared or --for has
-passed. Different faults on a link add up.)";
+passed. Different faults on a link add up. At a pair, 'witness' as TO affects the calls of FROM to
+its witness.)";
 
 enum class Presence { kRequired, kOptional };
 
@@ -185,7 +186,9 @@ void AddLink(CLI::App* verb, Presence presence, RawLinkFaultArguments* raw) {
   LinkFaultArguments* arguments = &raw->arguments;
   const bool required = presence == Presence::kRequired;
   verb->add_option("FROM", arguments->from, "The --id of a node")->required(required)->check(IsGiven());
-  verb->add_option("TO", arguments->to, "The --id of another node")->required(required)->check(IsGiven());
+  verb->add_option("TO", arguments->to, "The --id of another node, or 'witness'")
+      ->required(required)
+      ->check(IsGiven());
   verb->add_flag_callback(
       "--one-way", [arguments] { arguments->ways = LinkWays::kOneWay; },
       "Affect only messages from FROM to TO");

@@ -25,6 +25,9 @@ namespace {
 
 using kv::v1::LinkFault;
 
+// See LinkFault.to.
+constexpr char kWitnessEnd[] = "witness";
+
 // One direction of a link. Its fault is set at the sending node.
 struct Way {
   DirectoryEntry from;
@@ -55,8 +58,28 @@ void AddWaysTo(const std::string& node_id, const Directory& directory, std::vect
   }
 }
 
+bool NamesWitness(const std::string& end, const Directory& directory) {
+  return end == kWitnessEnd && !directory.Find(end).ok();
+}
+
+// The witness only answers, so its link has just one direction.
+absl::StatusOr<std::vector<Way>> WayToWitness(const LinkFaultArguments& arguments,
+                                              const Directory& directory) {
+  const bool is_reversed = arguments.from == kWitnessEnd;
+  if (is_reversed && (arguments.to.empty() || arguments.ways == LinkWays::kOneWay)) {
+    return InvalidInput(reasons::kFaultInvalid,
+                        "a fault cannot begin at the witness, which only answers; name a node first, as in "
+                        "'lamppost fault cut NODE witness'");
+  }
+  absl::StatusOr<DirectoryEntry> node = directory.Find(is_reversed ? arguments.to : arguments.from);
+  if (!node.ok()) return node.status();
+  return std::vector<Way>{{*std::move(node), kWitnessEnd}};
+}
+
 // Returns the directions that the command affects: those of one link, or those of all links of a node.
 absl::StatusOr<std::vector<Way>> WaysOf(const LinkFaultArguments& arguments, const Directory& directory) {
+  if (NamesWitness(arguments.from, directory) || NamesWitness(arguments.to, directory))
+    return WayToWitness(arguments, directory);
   absl::StatusOr<DirectoryEntry> from = directory.Find(arguments.from);
   if (!from.ok()) return from.status();
   const bool both = arguments.ways == LinkWays::kBoth;

@@ -438,6 +438,9 @@ absl::Status Node::Open() {
     if (environment_.on_fatal_error) environment_.on_fatal_error(why);
   };
   driver_options.on_trace = [this](const Output& output) { traces_->Publish(output.trace); };
+  driver_options.on_call = [this](ProposalId id, const Proposal& proposal) { traces_->OnCall(id, proposal); };
+  driver_options.on_undo = [this](const std::string& key) { traces_->OnUndo(key); };
+  driver_options.on_decided = [this](const Output& output) { traces_->OnDecided(output); };
   driver_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };

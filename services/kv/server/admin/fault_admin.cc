@@ -69,8 +69,9 @@ absl::Status CheckShape(const v1::LinkFault& message) {
   return absl::OkStatus();
 }
 
-// Checks that this node has a link to the other node.
-absl::Status CheckLink(const Replica& replica, const std::string& to) {
+// Checks that this node has a link to the other node, or to the witness.
+absl::Status CheckLink(const RawNode& node, const std::string& to) {
+  const Replica& replica = node.replica();
   if (to == replica.me().node_id) {
     return InvalidInput(reasons::kLinkToSelf, absl::StrCat("node ", to, " has no link to itself"));
   }
@@ -78,6 +79,11 @@ absl::Status CheckLink(const Replica& replica, const std::string& to) {
     return !peer.is_retired() && !to.empty() && peer.node_id() == to;
   });
   if (is_peer) return absl::OkStatus();
+  if (to == FaultyOutbox::kWitness) {
+    if (node.failover() != nullptr && !node.failover()->state().witness.url.empty()) return absl::OkStatus();
+    return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
+                     absl::StrCat("node ", replica.me().node_id, " has no witness"));
+  }
   return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
                    absl::StrCat("node ", replica.me().node_id, " has no link to a node '", to, "'"));
 }
@@ -100,7 +106,7 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
       faults_->Pause(until_ms);
       return SetCall::Answer(std::move(pending->call));
     }
-    if (absl::Status status = CheckLink(node->replica(), requested.to()); !status.ok()) {
+    if (absl::Status status = CheckLink(*node, requested.to()); !status.ok()) {
       return SetCall::Fail(std::move(pending->call), status);
     }
     LinkFault fault = FaultFromProto(requested);

@@ -1,5 +1,6 @@
 #include "services/kv/server/admin/trace_calls.h"
 
+#include <algorithm>
 #include <deque>
 #include <utility>
 #include <vector>
@@ -10,7 +11,9 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/server/call_context.h"
 #include "services/server/stream.h"
@@ -21,14 +24,86 @@ namespace {
 // Well below the size that clients accept.
 constexpr size_t kTraceMessageBytesMax = size_t{1} << 20;
 
-TracePoint PointOf(const CallEvent& event) {
-  TracePoint point;
-  point.kind = event.sent_counter ? TraceKind::kRequest : TraceKind::kResponse;
-  point.counter = event.counter;
-  point.previous_counter = event.previous_counter;
-  point.sent_counter = event.sent_counter.value_or(0);
-  point.detail = event.type == nullptr ? "an error" : std::string(event.type->name());
-  return point;
+// Adds the fields named "key" of a request and its operations.
+void AddKeysOfRequest(const google::protobuf::Message& message, v1::TraceEvent* event) {
+  using Field = google::protobuf::FieldDescriptor;
+  const google::protobuf::Reflection& reflection = *message.GetReflection();
+  std::vector<const Field*> fields;
+  reflection.ListFields(message, &fields);
+  for (const Field* const field : fields) {
+    if (field->name() == "key" && field->type() == Field::TYPE_STRING) {
+      AddTraceKey(reflection.GetString(message, field), event);
+    } else if (field->name() == "operations") {
+      const int count = std::min<int>(reflection.FieldSize(message, field), TracePoint::kKeysMax);
+      for (int i = 0; i < count; ++i)
+        AddKeysOfRequest(reflection.GetRepeatedMessage(message, field, i), event);
+    } else if (field->message_type() != nullptr &&
+               message.GetDescriptor() == v1::WriteOperation::descriptor()) {
+      AddKeysOfRequest(reflection.GetMessage(message, field), event);
+    }
+  }
+}
+
+// All requests have a clock. The request has not been checked yet, so its id can have any length.
+std::shared_ptr<CallLabel> LabelAtPair(const grpc::CallbackServerContext& context,
+                                       const google::protobuf::Message* request) {
+  auto label = std::make_shared<CallLabel>();
+  label->peer = PassedOnBy(context);
+  if (request == nullptr) return label;
+  const google::protobuf::Reflection& reflection = *request->GetReflection();
+  const auto field = [request](const char* name) { return request->GetDescriptor()->FindFieldByName(name); };
+  clock::v1::Timestamp sent;
+  sent.CopyFrom(reflection.GetMessage(*request, field("clock")));
+  if (!label->peer.empty() && sent.node_id() == label->peer) label->peer_counter = sent.counter();
+  if (field("request_id") != nullptr) label->request_id = reflection.GetString(*request, field("request_id"));
+  if (label->request_id.size() > kRequestIdBytesMax) label->request_id.clear();
+  v1::TraceEvent keys;
+  AddKeysOfRequest(*request, &keys);
+  label->keys.assign(keys.keys().begin(), keys.keys().end());
+  return label;
+}
+
+v1::TraceEventKind KindOfStep(CallEvent::Kind kind) {
+  switch (kind) {
+    case CallEvent::Kind::kRequest:
+      return v1::TRACE_EVENT_KIND_REQUEST;
+    case CallEvent::Kind::kResponse:
+      return v1::TRACE_EVENT_KIND_RESPONSE;
+    case CallEvent::Kind::kPassOn:
+      return v1::TRACE_EVENT_KIND_PASS_ON;
+    case CallEvent::Kind::kPeerResponse:
+      return v1::TRACE_EVENT_KIND_PEER_RESPONSE;
+    case CallEvent::Kind::kPassUnchanged:
+      return v1::TRACE_EVENT_KIND_PASS_UNCHANGED;
+    case CallEvent::Kind::kRefusal:
+      return v1::TRACE_EVENT_KIND_REFUSAL;
+  }
+  return v1::TRACE_EVENT_KIND_UNSPECIFIED;
+}
+
+v1::TraceEvent EventOfStep(const CallEvent& step) {
+  v1::TraceEvent event;
+  event.set_kind(KindOfStep(step.kind));
+  event.set_counter(step.counter);
+  event.set_previous_counter(step.previous_counter);
+  event.set_sent_counter(step.sent_counter);
+  event.set_detail(step.type == nullptr ? "an error" : std::string(step.type->name()));
+  return event;
+}
+
+// Returns EventOfStep with the fields that only a pair sets.
+v1::TraceEvent EventOfStepAtPair(const CallEvent& step) {
+  v1::TraceEvent event = EventOfStep(step);
+  event.set_error(TraceErrorOf(step.error));
+  if (step.type == nullptr && step.error.ok()) event.set_detail("the end of the stream");
+  if (step.label == nullptr) return event;
+  const CallLabel& label = *step.label;
+  const bool is_request = step.kind == CallEvent::Kind::kRequest;
+  if (!is_request || label.peer_counter) event.set_peer(label.peer);
+  if (is_request && label.peer_counter) event.set_sent_counter(*label.peer_counter);
+  for (const std::string& key : label.keys) event.add_keys(key);
+  event.set_request_id(label.request_id);
+  return event;
 }
 
 // "catch_up" for TRACE_MESSAGE_KIND_CATCH_UP.
@@ -47,10 +122,25 @@ void LogEvent(const v1::TraceEvent& event) {
   if (event.entries() != 0) fields.emplace_back("versions", event.entries());
   if (!event.refusal_detail().empty()) fields.emplace_back("refusal", event.refusal_detail());
   if (event.delay_ms() != 0) fields.emplace_back("delay_ms", event.delay_ms());
-  // The other details show values, which may be secret.
-  if (event.kind() == v1::TRACE_EVENT_KIND_CONFLICT) fields.emplace_back("detail", event.detail());
-  if (event.kind() == v1::TRACE_EVENT_KIND_REQUEST || event.kind() == v1::TRACE_EVENT_KIND_RESPONSE)
-    fields.emplace_back("type", event.detail());
+  if (event.write_counter() != 0) fields.emplace_back("write_clock", event.write_counter());
+  if (!event.error().empty()) fields.emplace_back("reason", event.error());
+  switch (event.kind()) {
+    case v1::TRACE_EVENT_KIND_PAIR:
+      fields.emplace_back("primary", event.primary());
+      break;
+    case v1::TRACE_EVENT_KIND_CONFLICT:
+      fields.emplace_back("detail", event.detail());
+      break;
+    case v1::TRACE_EVENT_KIND_REQUEST:
+    case v1::TRACE_EVENT_KIND_RESPONSE:
+    case v1::TRACE_EVENT_KIND_PASS_ON:
+    case v1::TRACE_EVENT_KIND_PEER_RESPONSE:
+    case v1::TRACE_EVENT_KIND_PASS_UNCHANGED:
+      fields.emplace_back("type", event.detail());
+      break;
+    default:
+      break;  // The other details show values, which may be secret.
+  }
   Log(LogLevel::kDebug, WordOf(v1::TraceEventKind_Name(event.kind())), fields);
 }
 
@@ -183,10 +273,18 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
 };
 
 TraceCalls::TraceCalls(TraceCallsOptions options, NodeContext* node_context)
-    : options_(std::move(options)), node_context_(node_context) {
-  node_context_->set_on_event([this](const CallEvent& event) {
-    if (IsTracing()) Publish({{PointOf(event)}, 0});
+    : options_(std::move(options)),
+      node_context_(node_context),
+      is_pair_(node_context->driver()->has_failover()) {
+  node_context_->set_on_event([this](const CallEvent& step) {
+    if (!IsTracing() || (!is_pair_ && step.kind == CallEvent::Kind::kRefusal)) return;
+    PublishEvents({is_pair_ ? EventOfStepAtPair(step) : EventOfStep(step)});
   });
+  if (is_pair_) {
+    node_context_->set_labeler([this](const auto& context, const google::protobuf::Message* request) {
+      return IsTracing() ? LabelAtPair(context, request) : nullptr;
+    });
+  }
   if (IsTracing()) UpdateTracing();
 }
 
@@ -210,7 +308,7 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* TraceCalls::Start(grpc::CallbackServ
   if (stream == nullptr)
     return new RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>(
         node_context_->Failure(context, refusal));
-  UpdateTracing();
+  UpdateTracing(stream);
   TraceStream* const reactor = stream.get();
   stream->Begin(*request, stream);
   return reactor;
@@ -221,21 +319,37 @@ TraceCalls::Streams TraceCalls::streams() const {
   return streams_;
 }
 
-void TraceCalls::UpdateTracing() {
-  node_context_->driver()->Post([this](RawNode* node) { node->SetTracing(IsTracing()); });
+void TraceCalls::UpdateTracing(std::shared_ptr<TraceStream> new_stream) {
+  node_context_->driver()->Post([this, new_stream = std::move(new_stream)](RawNode* node) {
+    const bool is_on = IsTracing();
+    node->SetTracing(is_on);
+    if (!is_on || !is_pair_) return pair_.reset();
+    if (!pair_) pair_.emplace(node);
+    if (new_stream == nullptr) return;
+    v1::TraceEvent note = pair_->NotePrimary();
+    ToProto(UnixMs(), note.mutable_at());
+    new_stream->Offer({note}, 0);
+  });
 }
 
 void TraceCalls::Publish(const Tracer::Points& points) {
   std::vector<v1::TraceEvent> events(points.points.size());
+  for (size_t i = 0; i < events.size(); ++i) ToProto(points.points[i], &events[i]);
+  PublishEvents(std::move(events), points.left_out);
+}
+
+void TraceCalls::PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left_out) {
+  if (events.empty()) return;
   const uint64_t now_unix_ms = UnixMs();
-  for (size_t i = 0; i < events.size(); ++i) {
-    ToProto(points.points[i], &events[i]);
-    ToProto(now_unix_ms, events[i].mutable_at());
-    if (options_.logs_events) LogEvent(events[i]);
+  const std::optional<FailoverStatus> pair = node_context_->driver()->route().status();
+  for (v1::TraceEvent& event : events) {
+    ToProto(now_unix_ms, event.mutable_at());
+    if (pair && !event.has_primary()) event.set_primary(pair->primary);
+    if (options_.logs_events) LogEvent(event);
   }
-  if (options_.logs_events && points.left_out > 0)
-    Log(LogLevel::kDebug, "too many events at once; some are not logged", {{"events", points.left_out}});
-  for (const auto& [raw, stream] : streams()) stream->Offer(events, points.left_out);
+  if (options_.logs_events && left_out > 0)
+    Log(LogLevel::kDebug, "too many events at once; some are not logged", {{"events", left_out}});
+  for (const auto& [raw, stream] : streams()) stream->Offer(events, left_out);
 }
 
 void TraceCalls::Poll(uint64_t now_ms) {

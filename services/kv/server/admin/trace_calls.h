@@ -6,12 +6,16 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "grpcpp/grpcpp.h"
+#include "lamppost/kv/v1/trace.pb.h"
 #include "services/kv/core/replication/tracer.h"
+#include "services/kv/server/admin/pair_tracer.h"
 #include "services/kv/server/calls/node_context.h"
 
 namespace lamppost::kv {
@@ -34,7 +38,7 @@ struct TraceCallsOptions {
 // The replica is traced while there is a caller, or if events are logged. Each caller has a bounded queue. A
 // slow reader loses the oldest events; the next message contains their number.
 //
-// Thread-safe.
+// Thread-safe, except where noted.
 class TraceCalls {
  public:
   // node_context must outlive this object, and must not have served a call yet.
@@ -50,6 +54,16 @@ class TraceCalls {
   bool HasCallers() const { return has_callers_.load(std::memory_order_relaxed); }
   // Logs events, and queues them for all callers.
   void Publish(const Tracer::Points& points);
+  // As the functions of DriverOptions, and only for the driver's thread.
+  void OnCall(ProposalId id, const Proposal& proposal) {
+    if (pair_) pair_->OnCall(id, proposal);
+  }
+  void OnUndo(const std::string& key) {
+    if (pair_) pair_->OnUndo(key);
+  }
+  void OnDecided(const Output& output) {
+    if (pair_) PublishEvents(pair_->OnDecided(output));
+  }
   // Sends queued events to the callers. Call it periodically.
   void Poll(uint64_t now_ms);
   // Rejects new calls and ends the running calls.
@@ -61,12 +75,16 @@ class TraceCalls {
 
   bool IsTracing() const { return options_.logs_events || HasCallers(); }
   void Remove(TraceStream* stream);
-  // Starts or stops the tracing of the replica, on the driver's thread.
-  void UpdateTracing();
+  void PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left_out = 0);
+  // Starts or stops the tracing of the replica, on the driver's thread. At a pair, a new stream then learns
+  // the primary.
+  void UpdateTracing(std::shared_ptr<TraceStream> new_stream = nullptr);
   Streams streams() const;
 
   const TraceCallsOptions options_;
   NodeContext* const node_context_;
+  const bool is_pair_;
+  std::optional<PairTracer> pair_;  // While a pair is traced. Driver thread only.
   mutable absl::Mutex mutex_;
   Streams streams_ ABSL_GUARDED_BY(mutex_);
   std::atomic<bool> has_callers_{false};  // Follows streams_, so that ordinary calls need no lock.

@@ -80,8 +80,9 @@ void BulkStream::OnReadDone(bool ok) {
     if (absl::Status denied = read_authorizer_.Check(); !denied.ok()) return EndWith(denied);
   }
   node_context_->Admit(
-      {v1::BulkWriteRequest::descriptor(), HighestCounter()(request_)}, [self](uint64_t) { self->AddSlot(); },
-      [self](const absl::Status& status) { self->EndWith(status); });
+      {v1::BulkWriteRequest::descriptor(), HighestCounter()(request_),
+       node_context_->LabelOf(*context_, &request_)},
+      [self](uint64_t) { self->AddSlot(); }, [self](const absl::Status& status) { self->EndWith(status); });
 }
 
 absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
@@ -221,7 +222,9 @@ void BulkStream::Advance() {
     }
   }
   if (answer) Answer(*std::move(answer));
-  if (finish) Finish(node_context_->Failure(context_, *finish, node_context_->Tick()));
+  if (!finish) return;
+  const uint64_t counter = node_context_->Tick(nullptr, node_context_->LabelOf(*context_), *finish);
+  Finish(node_context_->Failure(context_, *finish, counter));
 }
 
 void BulkStream::Answer(Slot slot) {
@@ -232,7 +235,7 @@ void BulkStream::Answer(Slot slot) {
   response.set_replayed(result.replayed);
   response.set_replicas(static_cast<uint32_t>(result.replicas));
   FillWriteSession(*slot.view, std::move(slot.session), result.version, response.mutable_session());
-  node_context_->Stamp(&response);
+  node_context_->Stamp(&response, node_context_->LabelOf(*context_));
   out_ = node_context_->ResponseBytes(*context_, response);
   StartWrite(&out_);
 }

@@ -15,6 +15,7 @@
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
 
 namespace lamppost::kv {
@@ -76,6 +77,14 @@ bool IsRepeated(const grpc::CallbackServerContext& context) {
          security::MetadataOf(context, kRepeatedKey);
 }
 
+std::string PassedOnBy(const grpc::CallbackServerContext& context) {
+  const std::optional<std::string> passed_on = security::MetadataOf(context, kPassedOnKey);
+  clock::v1::Timestamp sender;
+  return passed_on && sender.ParseFromString(*passed_on) && CheckNodeId(sender.node_id()).ok()
+             ? sender.node_id()
+             : "";
+}
+
 // The part of a passed-on call that does not depend on its number of messages. The clock counts the same
 // messages as events as for a call that runs here (call_context.h). The others pass unchanged.
 class Proxy::Call : public std::enable_shared_from_this<Call> {
@@ -125,9 +134,15 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     const StampedMessage request(bytes);
     if (method_.only_reads && request.counter() == 0) return request.Unchanged();
     if (!method_.only_reads || !is_stream()) are_responses_events_ = true;
+    const Descriptor* const type = method_.descriptor->input_type();
+    const std::shared_ptr<const CallLabel> of_client = LabelOfRequest(bytes);
+    if (!is_stream()) label_ = of_client;
+    const std::shared_ptr<const CallLabel> label = WithPrimary(of_client);
     const std::optional<uint64_t> counter =
-        call_context_->AdmitNow({method_.descriptor->input_type(), request.counter()});
-    return counter ? request.With(call_context_->TimestampOf(*counter)) : request.Unchanged();
+        call_context_->AdmitNow({type, request.counter(), label, CallEvent::Kind::kPassOn});
+    if (counter) return request.With(call_context_->TimestampOf(*counter));
+    call_context_->Note({.kind = CallEvent::Kind::kPassUnchanged, .type = type, .label = label});
+    return request.Unchanged();
   }
   // Calls `then` on any thread, with the response for the client.
   void ReceiveResponse(const Bytes& bytes, const std::function<void(Bytes)>& then) {
@@ -135,9 +150,9 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     if (!are_responses_events_) return then(response.Unchanged());
     const Descriptor* const type = method_.descriptor->output_type();
     call_context_->Admit(
-        {type, response.counter()},
-        [response, then, type, call_context = call_context_](uint64_t) {
-          then(response.With(call_context->TimestampOf(call_context->Tick(type))));
+        {type, response.counter(), WithPrimary(label_), CallEvent::Kind::kPeerResponse},
+        [response, then, type, label = label_, call_context = call_context_](uint64_t) {
+          then(response.With(call_context->TimestampOf(call_context->Tick(type, label))));
         },
         [response, then](const absl::Status&) { then(response.Unchanged()); });
   }
@@ -153,14 +168,23 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     const std::optional<Timestamp> clock = ClockFromTrailers(*primary_context_);
     if (!clock || !are_responses_events_) return End(end);
     const auto finish = [self = shared_from_this(), end](const auto&) { self->End(end); };
-    call_context_->Admit({nullptr, clock->counter}, finish, finish);
+    call_context_->Admit({nullptr, clock->counter, WithPrimary(label_), CallEvent::Kind::kPeerResponse,
+                          FromGrpcStatus(status)},
+                         finish, finish);
   }
 
   // REQUIRES: the call to the primary has ended, or will never start.
   void End(const absl::Status& status) {
     LeaveSeat();
-    Finish(call_context_->Failure(context_, status,
-                                  are_responses_events_ ? call_context_->Tick() : call_context_->Read()));
+    const uint64_t counter =
+        are_responses_events_ ? call_context_->Tick(nullptr, label_, status) : call_context_->Read();
+    Finish(call_context_->Failure(context_, status, counter));
+  }
+  // Ends the call with the error of Open.
+  void Refuse(const absl::Status& error) {
+    const uint64_t counter = call_context_->Note(
+        {.kind = CallEvent::Kind::kRefusal, .label = call_context_->LabelOf(*context_), .error = error});
+    Finish(call_context_->Failure(context_, error, counter));
   }
 
   void LeaveSeat() {
@@ -178,6 +202,25 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
  private:
   virtual void Finish(const grpc::Status& status) = 0;
 
+  // These two return null unless the node is traced, and only then is a request parsed.
+  std::shared_ptr<const CallLabel> LabelOfRequest(const Bytes& bytes) const {
+    std::shared_ptr<const CallLabel> label = call_context_->LabelOf(*context_);
+    if (label == nullptr) return nullptr;
+    const std::unique_ptr<google::protobuf::Message> request(
+        google::protobuf::MessageFactory::generated_factory()
+            ->GetPrototype(method_.descriptor->input_type())
+            ->New());
+    return ParseMessage(bytes, request.get()).ok() ? call_context_->LabelOf(*context_, request.get()) : label;
+  }
+  // of_client: null if the trace has begun since.
+  std::shared_ptr<const CallLabel> WithPrimary(const std::shared_ptr<const CallLabel>& of_client) const {
+    const std::shared_ptr<CallLabel> label = call_context_->LabelOf(*context_);
+    if (label == nullptr) return nullptr;
+    if (of_client != nullptr) *label = *of_client;
+    label->peer = seat_.primary;
+    return label;
+  }
+
   // An error without a reason comes from gRPC, which does not tell whether the primary has got the request.
   // An aborted stream may have lost responses, so its end must not seem to answer their requests.
   absl::Status ToOwnStatus(const absl::Status& status) {
@@ -192,6 +235,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
   }
 
   Seat seat_;
+  std::shared_ptr<const CallLabel> label_;  // Of a unary call. Constant once its request has left.
   std::atomic<bool> are_responses_events_{false};
   absl::Status abort_reason_ ABSL_GUARDED_BY(mutex_);
 };
@@ -204,7 +248,7 @@ class Proxy::UnaryCall : public Call {
 
   grpc::ServerUnaryReactor* Begin(const Bytes& in) {
     const absl::Status status = Open();
-    status.ok() ? Send(in) : End(status);
+    status.ok() ? Send(in) : Refuse(status);
     return reactor_;
   }
 
@@ -272,7 +316,7 @@ class Proxy::Stream : public Call, public Reactor {
   bool Start() {
     self_ = shared_from_this();
     if (absl::Status status = Open(); !status.ok()) {
-      End(status);
+      Refuse(status);
       return false;
     }
     Stub().PrepareBidiStreamingCall(primary_context_.get(), method_.path, grpc::StubOptions(), &primary_);
@@ -479,7 +523,7 @@ absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, K
   }
   ++(*free)->calls;
   calls_.emplace(call.get(), call);
-  return Seat{*free, route_.cluster_id};
+  return Seat{*free, route_.cluster_id, route_.peer_id};
 }
 
 void Proxy::Leave(Call* call, const Seat& seat) {

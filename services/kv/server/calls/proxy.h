@@ -50,6 +50,8 @@ constexpr int kPairCallsPerConnection = 100;
 // Whether the client's gRPC library has repeated the call by itself, under a retry policy. That also holds
 // for a call that the replica has passed on.
 bool IsRepeated(const grpc::CallbackServerContext& context);
+// Returns the id of the node that says that it has passed the call on. Empty for the call of a client.
+std::string PassedOnBy(const grpc::CallbackServerContext& context);
 
 // The way to the peer. Both functions are thread-safe, and do not block.
 struct PrimaryLink {
@@ -108,6 +110,7 @@ class Proxy {
   struct Seat {
     std::shared_ptr<Connection> connection;
     uint64_t cluster_id = 0;
+    std::string primary;  // Its id.
   };
 
   absl::StatusOr<Seat> TakeSeat(const std::shared_ptr<Call>& call, Kind kind);

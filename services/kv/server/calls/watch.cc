@@ -40,6 +40,13 @@ absl::Status WatchStream::Authorize(security::Right right) {
   return status;
 }
 
+std::shared_ptr<const CallLabel> WatchStream::LabelOf(const v1::WatchRequest& request) {
+  if (!lifecycle_.Begin()) return nullptr;
+  std::shared_ptr<const CallLabel> label = node_context_->LabelOf(*context_, &request);
+  lifecycle_.End();
+  return label;
+}
+
 void WatchStream::Send(v1::WatchResponse message) {
   if (!lifecycle_.Begin()) return;
   if (absl::Status denied = authorizer_->Check(); !denied.ok()) {
@@ -509,8 +516,9 @@ void WatchService::Admit(const grpc::ByteBuffer& bytes, absl::Time deadline,
   const uint64_t counter = request.clock().counter();
   const bool has_session = spec.ok() && spec->from;
   node_context_->AdmitRead(
-      {v1::WatchRequest::descriptor(), has_session ? std::max(counter, spec->from->Max()) : counter}, begin,
-      refuse);
+      {v1::WatchRequest::descriptor(), has_session ? std::max(counter, spec->from->Max()) : counter,
+       stream->LabelOf(request)},
+      begin, refuse);
 }
 
 // At a pair, PublishedData has only confirmed writes while the node is the primary, and once its replica has

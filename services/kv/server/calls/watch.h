@@ -57,6 +57,8 @@ class WatchStream : public grpc::ServerWriteReactor<grpc::ByteBuffer>,
   // Checks the caller's right now and at every later Send. Call it before the first Send. A second call
   // replaces the right to check.
   absl::Status Authorize(security::Right right);
+  // As CallContext::LabelOf. Null once the call has ended.
+  std::shared_ptr<const CallLabel> LabelOf(const v1::WatchRequest& request);
   // Sends the message with the node's clock. Call it only if IsReady. Ends the call instead if the caller has
   // lost its right.
   void Send(v1::WatchResponse message);

@@ -102,6 +102,15 @@ void FaultyOutbox::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
   for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, OutgoingHeartbeat{peer, heartbeat});
 }
 
+// No fault has an empty destination.
+void FaultyOutbox::CallWitness(const WitnessCall& call) {
+  const bool is_name_taken = std::ranges::any_of(
+      replica_->peers(), [](const Peer& peer) { return !peer.is_retired() && peer.node_id() == kWitness; });
+  const std::string to = is_name_taken ? "" : kWitness;
+  const Fate fate = FateOf(to, call);
+  for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, call);
+}
+
 void FaultyOutbox::Hold(const std::string& to, uint64_t delay_ms, Held held) {
   if (delay_ms == 0) return Deliver(std::move(held));
   held_.emplace(MonotonicMs() + delay_ms, std::make_pair(to, std::move(held)));
@@ -111,6 +120,7 @@ void FaultyOutbox::Deliver(Held held) {
   if (auto* outgoing = std::get_if<OutgoingAnswer>(&held)) return next_->SendAnswer(*outgoing);
   if (auto* outgoing = std::get_if<OutgoingHeartbeat>(&held))
     return next_->SendHeartbeat(outgoing->peer, std::move(outgoing->heartbeat));
+  if (const auto* call = std::get_if<WitnessCall>(&held)) return next_->CallWitness(*call);
   auto& message = std::get<HeldMessage>(held);
   const Peer& peer = replica_->peers()[message.peer];
   if (peer.link().up_since_ms() == message.linked_ms && peer.link().state() != LinkState::kDown) {

@@ -1,5 +1,5 @@
-// Injects faults into replication messages: drops, delays and duplicates outgoing messages, and drops
-// incoming messages while the node is paused. Only exists with --enable-faults.
+// Injects faults into replication messages and calls to the witness: drops, delays and duplicates outgoing
+// messages, and drops incoming messages while the node is paused. Only exists with --enable-faults.
 //
 // Driver thread only.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_FAULTY_OUTBOX_H_
@@ -15,6 +15,7 @@
 #include <variant>
 #include <vector>
 
+#include "services/kv/core/failover/witness.h"
 #include "services/kv/core/replication/link_faults.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/driver/driver.h"
@@ -27,6 +28,8 @@ class FaultyOutbox : public Outbox, public Ingress {
   // The maximum number of held messages. Further messages that should be held are dropped. The replica's
   // windows also limit the messages with data.
   static constexpr size_t kHeldMax = 20000;
+  // The destination that stands for the witness, unless a peer has this id.
+  static constexpr char kWitness[] = "witness";
 
   using MarkFn = std::function<void(TracePoint)>;
 
@@ -66,10 +69,7 @@ class FaultyOutbox : public Outbox, public Ingress {
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
   void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
-  // Only a pause affects these calls.
-  void CallWitness(const WitnessCall& call) override {
-    if (!IsPaused()) next_->CallWitness(call);
-  }
+  void CallWitness(const WitnessCall& call) override;
   void Poll(uint64_t now_ms) override;
   uint64_t NextTimeoutMs() const override;
   bool IsQuiet(uint64_t ms) const override {
@@ -86,13 +86,13 @@ class FaultyOutbox : public Outbox, public Ingress {
     uint64_t linked_ms;  // OutgoingLink::up_since_ms. The message must not be sent on a later link.
     SyncMessage message;
   };
-  using Held = std::variant<HeldMessage, OutgoingAnswer, OutgoingHeartbeat>;
+  using Held = std::variant<HeldMessage, OutgoingAnswer, OutgoingHeartbeat, WitnessCall>;
 
   // Decides whether to drop, delay or duplicate the message. Counts and traces the decision.
   template <typename Message>
   Fate FateOf(const std::string& to, const Message& message);
   void Mark(TraceKind kind, const std::string& to, const SyncMessage& message, uint64_t delay_ms);
-  // Answers and heartbeats are no events, so they are not traced.
+  // The other messages are no events, so they are not traced.
   template <typename Message>
   void Mark(TraceKind, const std::string&, const Message&, uint64_t) {}
   // Returns false, and counts a lost message, while the node is paused.
