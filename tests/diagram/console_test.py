@@ -20,6 +20,7 @@ from tests.redis.servers import RedisNode, make_primary  # noqa: E402
 from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
+PATIENT = "--failover-timeout", "5s", "--drain-ms", "8000"  # Leaves a slow machine time for a write after a cut.
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
 
 
@@ -88,18 +89,73 @@ class OverviewTest(WithConsole):
 
 
 class WitnessTest(unittest.TestCase):
-    def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
+    def open(self, *more_options):
+        """Returns the primary A, its replica B, their witness, and a reader of their console."""
         witness = self.enterContext(Node("W", "--as-witness"))
         start(witness)
-        options = "--enable-faults", "--witness", f"http://{witness.address}"
+        options = "--enable-faults", "--witness", f"http://{witness.address}", *more_options
         a, b = self.enterContext(cluster("AB", *options, kind=RedisNode))
         make_primary(a, [a, b])
         console = self.enterContext(subprocess.Popen(
             [PROGRAMS.cli, "--node", a.address, "console", "--listen", f"127.0.0.1:{reserve_port()}"],
             stdout=subprocess.PIPE, text=True))
         self.addCleanup(console.kill)
-        reader = Reader(Page(self.enterContext(Browser(find_chromium())), console.stdout.readline().split()[1]))
+        self.browser = self.enterContext(Browser(find_chromium()))
+        reader = Reader(Page(self.browser, console.stdout.readline().split()[1]))
         self.addCleanup(reader.check_log)
+        return a, b, witness, reader
+
+    def assert_rows(self, reader, node, *patterns):
+        """Waits until the lane of the node has rows that match the patterns, in this order."""
+        def has_all(rows):
+            own = iter(row for row in rows if row.startswith(f"{node} "))
+            return all(any(re.search(pattern, row) for row in own) for pattern in patterns)
+
+        reader.until(ROWS, has_all)
+
+    def assert_failover_is_drawn(self, reader):
+        self.assert_rows(reader, "A", r"\(primary\) receives IncrementRequest scenario/visits from B",
+                         "scenario/visits = 1", "holds its answer until B confirms", "asks the witness",
+                         r"\d: is no longer the primary", r"\d: sends the error NO_PRIMARY .* to a client")
+        self.assert_rows(reader, "B", r"\d: passes a client's IncrementRequest scenario/visits on to A",
+                         "receives push scenario/visits from A", "asks the witness", "the witness agrees",
+                         r"\(primary\) becomes the primary", "repeats the first result, scenario/visits = 1",
+                         r"\(primary\) sends IncrementResponse scenario/visits to a client")
+        self.assertRegex(reader.sees("#drawings svg"), "Hybrid clock")
+        self.assertNotIn("not time", reader.sees("#drawings svg"))
+        reader.sees(".tint-0 > .band")
+        reader.sees(".tint-1 > .band")
+
+    def test_plays_a_failover(self):
+        a, _, _, reader = self.open(*PATIENT)
+        reader.sees("#node-A", "primary")
+        self.assert_rows(reader, "A", "is the primary")
+        self.assert_rows(reader, "B", "is the replica of A")
+        output = a.cli("scenario", "failover", "--draw", a.folder)
+        self.assertIn("B knows the request id, and repeats the first result: scenario/visits = 1", output)
+        reader.sees("#node-B", "primary")
+        reader.sees("#node-A", "replica")
+        self.assert_failover_is_drawn(reader)
+        self.assertEqual(a.cli("fault", "list"), "no faults\n")
+        self.assertEqual(a.cli("scan", "scenario/"), "")
+        reader.look("failover")
+        self.assert_failover_is_drawn(Reader(Page(self.browser, str(a.folder / "scenario-failover.html"))))
+
+    def test_shows_an_undo(self):
+        a, b, _, reader = self.open(*PATIENT)
+        self.assert_rows(reader, "A", "is the primary")
+        a.cli("health", "--wait", "60s")
+        a.cli("fault", "pause", "A")
+        self.assertIn("code", a.post("lamppost.kv.v1.KvService/Put", key="x", value={"text": "lost"}))
+        self.assert_rows(reader, "B", "becomes the primary")
+        a.cli("fault", "clear")
+        self.assert_rows(reader, "A", "x = lost", "undoes its unacknowledged writes of x")
+        b.cli("health", "--wait", "60s")
+        a.cli("put", "x", "kept")
+        self.assert_rows(reader, "B", "holds its answer until A confirms x = kept", "A has confirmed x = kept")
+
+    def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
+        a, b, witness, reader = self.open()
         reader.click("#view-Overview")
         reader.sees("#headline.good", "^Served and safe A serves, B is in sync, and the witness")
         reader.sees("#witness", f"{witness.address}answers lets either node go on alone")

@@ -231,6 +231,21 @@ TEST_F(ScenarioTest, FailsWithFewerThanThreeNodes) {
   ExpectRefused(Scenario({"B"}), "TOO_FEW_MEMBERS");
 }
 
+TEST_F(ScenarioTest, FailoverRefusesACluster) {
+  options_.ids = {"A", "B"};
+  Start();
+  ExpectRefused(Scenario({"failover"}), "SHAPE_MISMATCH");
+}
+
+TEST_F(ScenarioTest, FailoverRefusesAPairWithoutAWitness) {
+  options_.ids = {"A", "B"};
+  options_.flags.push_back("--pair");
+  Start();
+  const Finished refused = Scenario({"failover"});
+  ExpectRefused(refused, "SHAPE_MISMATCH");
+  EXPECT_THAT(refused.err, HasSubstr("A runs without --witness"));
+}
+
 TEST_F(ScenarioTest, FailsIfOtherFaultsAreActive) {
   Start();
   ASSERT_EQ(RunLamppost(Words({"fault", "delay", "B", "C", "10s", "--one-way"})).exit_code, 0);

@@ -3,14 +3,15 @@
 #
 # usage: ./run demo [--keep]
 # Installs missing packages, builds, starts nodes A, B and C on loopback (ports 8000 to 8002, or the next free
-# ones), runs nine scenarios, one with a function server and two with redis-cli, checks every result, and stops all
-# processes. With --keep it leaves three empty nodes running, and shows how to use them, first in a browser. Logs, data
-# and drawings are in demo-out/. Exit status 0: every result was as promised.
+# ones), runs ten scenarios, one with a function server, one with a pair and its witness, and two with redis-cli,
+# checks every result, and stops all processes. With --keep it leaves three empty nodes running, and shows how to use
+# them, first in a browser. Logs, data and drawings are in demo-out/. Exit status 0: every result was as promised.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/libraries.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_cluster.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_functions.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/demo_failover.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_redis.sh"
 
 keep=no
@@ -195,6 +196,7 @@ scenario_crash
 scenario_session
 scenario_member
 scenario_functions
+scenario_pair
 scenario_redis
 if [ "$keep" = yes ]; then
   show_usage_of_nodes

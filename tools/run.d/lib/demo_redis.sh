@@ -40,7 +40,7 @@ start_redis_nodes() {
 
 scenario_redis() {
   local node NODES=(X Y)
-  scene 'H. Redis clients at two nodes see one Redis, and lose nothing when its primary is killed'
+  scene 'I. Redis clients at two nodes see one Redis, and lose nothing when its primary is killed'
   if ! command -v redis-cli >/dev/null; then
     echo 'SKIPPED the scenario with Redis: redis-cli is not installed'
     return 0
@@ -71,7 +71,7 @@ scenario_failover() {
 
 scenario_redis_cut() {
   local node
-  scene 'I. A cut between them: increments on both sides, a logout against a renewal'
+  scene 'J. A cut between them: increments on both sides, a logout against a renewal'
   act "lamppost --node $(url X) fault cut X Y"
   ask X fault cut X Y >/dev/null
   for node in "${NODES[@]}"; do wait_until 30 "node $node to go on alone" has_in_sync "$node" "\"$node\""; done
