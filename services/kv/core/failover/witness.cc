@@ -51,8 +51,8 @@ std::string Witness::Step(Aim aim) {
   if (aim != aim_) {
     GiveUp();
     aim_ = aim;
-    if (aim == Aim::kClaim) claim_result_ = ClaimResult::kPending;
     Call(Phase::kReading, {});
+    if (aim == Aim::kClaim) claim_result_ = ClaimResult::kPending;
   }
   has_claim_ |= aim_ == Aim::kClaim && is_forced_;
   if (const std::optional<WitnessAnswer> answer = std::exchange(answer_, std::nullopt)) {
