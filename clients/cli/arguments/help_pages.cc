@@ -73,7 +73,8 @@ constexpr HelpExamples kHelpExamples[] = {
     {"trace", "trace --for 10s -o trace.html"},
     {"scenario", "scenario all --draw pictures"},
     {"fault",
-     "fault delay A C 5s --jitter 1s\nfault drop A C 30% --for 1m\nfault cut A C --one-way\nfault clear"},
+     "fault delay A C 5s --jitter 1s\nfault drop A C 30% --for 1m\nfault cut A C --one-way\n"
+     "fault cut A witness\nfault clear"},
     {"call",
      "call add a=1 b=2\ncall hash text=@README.md -o raw\ncall report year=2024 --stream --timeout 10m"},
     {"calls", "calls --state running"},

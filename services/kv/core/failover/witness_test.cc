@@ -171,6 +171,32 @@ TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnect
   EXPECT_EQ(a_->route().version, route_version);
 }
 
+TEST_F(WitnessTest, StatusHasTheLatestResultOfAClaim) {
+  const auto claim = [this] { return a_->status().witness->claim; };
+  ElectA();
+  EXPECT_EQ(claim(), ClaimResult::kNone);
+  Pass(2200, std::nullopt);
+  EXPECT_EQ(claim(), ClaimResult::kPending);
+  Pass(3000, std::nullopt);
+  EXPECT_EQ(claim(), ClaimResult::kUnanswered);
+  Show(kStoreOfB);
+  EXPECT_EQ(claim(), ClaimResult::kRefused);
+  const std::optional<WitnessCall> write = Show(Both());
+  EXPECT_EQ(claim(), ClaimResult::kRefused) << "a read alone grants nothing";
+  Accept(write);
+  EXPECT_EQ(claim(), ClaimResult::kGranted);
+  Pass(5000, std::nullopt);
+  EXPECT_EQ(claim(), ClaimResult::kGranted) << "the claim outlasts the witness";
+}
+
+TEST_F(WitnessTest, ForcedNodeReportsNoClaimOfTheWitness) {
+  Pass(3000, std::nullopt);
+  ASSERT_TRUE(a_->Force().ok());
+  Show(kStoreOfB);
+  EXPECT_TRUE(Replies());
+  EXPECT_EQ(a_->status().witness->claim, ClaimResult::kNone);
+}
+
 TEST_F(WitnessTest, NodeRemembersThatItsPeerHasServedAloneUntilItIsForced) {
   EXPECT_EQ(a_->status().freshness, Freshness::kAsking);
   Pass(3000, std::nullopt);

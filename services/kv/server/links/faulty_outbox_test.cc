@@ -26,7 +26,7 @@ constexpr uint64_t kLongMs = 3'600'000;
 class Links : public Outbox {
  public:
   struct Arrived {
-    std::string what;  // "message", "answer" or "heartbeat".
+    std::string what;  // "message", "answer", "heartbeat" or "witness".
     uint64_t sequence;
 
     friend bool operator==(const Arrived& a, const Arrived& b) {
@@ -44,6 +44,7 @@ class Links : public Outbox {
   void SendHeartbeat(PeerIndex, Heartbeat heartbeat) override {
     arrived.push_back({"heartbeat", heartbeat.sequence});
   }
+  void CallWitness(const WitnessCall& call) override { arrived.push_back({"witness", call.id}); }
   void Poll(uint64_t) override { ++polls; }
 
   std::vector<Arrived> arrived;
@@ -274,6 +275,20 @@ TEST_F(FaultyOutboxTest, PauseDropsOutgoingAndIncomingMessages) {
   EXPECT_EQ(links_.arrived, Messages(6, 6));
   outbox_->Pause(0);
   EXPECT_EQ(outbox_->pause_counts().dropped, 0u) << "a new pause must reset the counts";
+}
+
+TEST_F(FaultyOutboxTest, CallsToTheWitnessHaveALinkOfTheirOwn) {
+  outbox_->Set("B", Cut());
+  outbox_->CallWitness({.id = 1});
+  outbox_->Set(FaultyOutbox::kWitness, Cut());
+  outbox_->CallWitness({.id = 2});
+  outbox_->Set(FaultyOutbox::kWitness, Delay(kLongMs));
+  outbox_->CallWitness({.id = 3});
+  SendTo("C", 4, 4);
+  outbox_->Clear(FaultyOutbox::kWitness);
+  outbox_->Pause(0);
+  outbox_->CallWitness({.id = 5});
+  EXPECT_EQ(links_.arrived, (std::vector<Links::Arrived>{{"witness", 1}, {"message", 4}, {"witness", 3}}));
 }
 
 TEST_F(FaultyOutboxTest, FaultsExpireAtTheirEndTime) {
