@@ -349,17 +349,17 @@ export class Backend {
     this.#saved.faults[`of ${node.id}`] = [...now];
     const changed = [...new Set([...before.keys(), ...now.keys()])].filter((to) => before.get(to) !== now.get(to));
     const moment = node.changed?.at > Date.now() - TIMEOUT_MS ? node.changed : node.status;
-    if (changed.includes('')) this.#note(node.id, moment, now.get('') ?? 'resumed');
+    const note = (text) => this.#note(node.id, moment, text, { is_fault: true });
+    if (changed.includes('')) note(now.get('') ?? 'resumed');
     const links = changed.filter(Boolean);
     for (const text of new Set(links.map((to) => now.get(to)))) {
-      this.#note(node.id, moment, `link to ${listOf(links.filter((to) => now.get(to) === text))}: ${text ?? 'healed'}`);
+      note(`link to ${listOf(links.filter((to) => now.get(to) === text))}: ${text ?? 'healed'}`);
     }
   }
 
-  #note(node, { clock, at = Date.now() }, text) {
-    this.#saved.notes = [...this.#saved.notes, { node, counter: Number(clock.counter ?? 0), at, text }].slice(
-      -NOTES_MAX,
-    );
+  #note(node, { clock, at = Date.now() }, text, more = {}) {
+    const note = { node, counter: Number(clock.counter ?? 0), at, text, ...more };
+    this.#saved.notes = [...this.#saved.notes, note].slice(-NOTES_MAX);
   }
 
   async #post(path, body = {}, timeoutMs = TIMEOUT_MS, toText = JSON.stringify) {

@@ -65,6 +65,8 @@ std::string CounterText(uint64_t counter) {
 void InsertNote(Event note, std::vector<Event>* events) {
   const auto is_later = [&note](const Event& event) {
     if (event.node != note.node) return false;
+    if (event.kind == Event::Kind::kNote && event.is_primary.has_value() && event.counter == note.counter)
+      return event.unix_us >= note.unix_us;
     if (event.counter != 0) return event.counter > note.counter;
     return note.unix_us != 0 && event.unix_us > note.unix_us;  // A stop or a start has only a time.
   };

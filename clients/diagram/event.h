@@ -61,7 +61,7 @@ struct Event {
   uint64_t counter = 0;
   // The node's counter before the event, if known. A note has it if the clock has risen without an event.
   std::optional<uint64_t> previous_counter;
-  int64_t unix_us = 0;  // Selects the latest events, but does not order the rows. 0: unknown.
+  int64_t unix_us = 0;  // Selects the latest events, and orders the rows of a pair. 0: unknown.
   MessageId message;    // For kSend, kReceive, kDrop, kDelay and kDuplicate; otherwise empty.
   bool is_answer = false;
   // It concerns no key, and is no refusal: a client's request, bookkeeping, or in a simulator a heartbeat.
@@ -69,7 +69,7 @@ struct Event {
   bool is_quiet = false;
   // "push", "catch-up", "full", "repair", "heartbeat", "greeting", "answer" or "refusal: gap"; for a write:
   // "write", "delete", "expire" or "record". For a call that a replica passes on: its type. For a note of a
-  // pair: "pass", "refusal", "wait", "confirmation", "claim", "granted", "refused", "unanswered", "undo",
+  // pair: "pass", "refusal", "wait", kConfirmation, "claim", "granted", "refused", "unanswered", "undo",
   // "replay", kNewRole, or "pair" for other news about the roles.
   std::string what;
   std::string refusal;            // For kReceive: why the node has not applied the message, if so.
@@ -90,11 +90,14 @@ struct Event {
 
 // Event::what of the note in which a node becomes the primary, or stops being it.
 inline constexpr char kNewRole[] = "role";
+// Event::what of the note in which a primary learns that its replica has a write.
+inline constexpr char kConfirmation[] = "confirmation";
 
 // Returns a note at a node, whose clock showed `counter` at that time.
 Event MakeNote(std::string node, uint64_t counter, std::string text);
 
-// Inserts a note before the first event of its node with a higher counter.
+// Inserts a note before the first event of its node with a higher counter, or before a note of a pair with
+// the same counter that is not earlier.
 void InsertNote(Event note, std::vector<Event>* events);
 
 // Returns the number, or for the counter of a hybrid clock its time of day in UTC, such as "14:03:59.250001".

@@ -87,9 +87,11 @@ void LowerNotes(const History& history, std::vector<size_t>& rows) {
   }
 }
 
-void KeepWindow(const History& history, const Window& window, View& view) {
-  // No event is earlier than its causes. This also gives a time to events without one.
+// Returns a time for each point, at which it is no earlier than its causes. This also gives a time to events
+// without one.
+std::vector<int64_t> CausalTimesUs(const History& history) {
   std::vector<int64_t> times_us;
+  int64_t latest_us = 0;
   for (const Point& point : history.points) {
     int64_t time_us = point.event.unix_us;
     for (size_t lane = 0; lane < history.lanes.size(); ++lane) {
@@ -97,11 +99,31 @@ void KeepWindow(const History& history, const Window& window, View& view) {
       const size_t cause = known == 0 ? Arrow::kNowhere : history.lanes[lane].points[known - 1];
       if (cause < times_us.size()) time_us = std::max(time_us, times_us[cause]);
     }
+    latest_us = std::max(latest_us, time_us);
+    if (point.event.what == kConfirmation) {
+      // The replica's answer is no event, so only the counters show that a confirmation follows the receipt.
+      // That receipt can have the same counter.
+      for (size_t i = times_us.size(); i < history.points.size() && history.points[i].order <= point.order;
+           ++i) {
+        const Event& other = history.points[i].event;
+        if (other.kind == Event::Kind::kReceive) latest_us = std::max(latest_us, other.unix_us);
+      }
+      time_us = latest_us + 1;
+    }
     times_us.push_back(time_us);
   }
-  std::vector<size_t>& points = view.points;
+  return times_us;
+}
+
+void SortBy(const std::vector<int64_t>& times_us, std::vector<size_t>& points) {
   std::sort(points.begin(), points.end(),
             [&](size_t a, size_t b) { return std::pair(times_us[a], a) < std::pair(times_us[b], b); });
+}
+
+void KeepWindow(const History& history, const Window& window, View& view) {
+  const std::vector<int64_t> times_us = CausalTimesUs(history);
+  std::vector<size_t>& points = view.points;
+  SortBy(times_us, points);
   const auto count = static_cast<int64_t>(points.size());
   const int64_t past = std::count_if(points.begin(), points.end(),
                                      [&](size_t point) { return times_us[point] <= window.until_us; });
@@ -152,6 +174,15 @@ bool IsQuiet(const Point& point) {
          });
 }
 
+bool IsOfPair(const History& history) {
+  return std::any_of(history.points.begin(), history.points.end(),
+                     [](const Point& point) { return point.event.is_primary.has_value(); });
+}
+
+void SortByTime(const History& history, std::vector<size_t>* points) {
+  SortBy(CausalTimesUs(history), *points);
+}
+
 View Choose(const History& history, const DrawOptions& options) {
   View view;
   Choice about(history.points.size(), false);
@@ -184,7 +215,11 @@ View Choose(const History& history, const DrawOptions& options) {
   for (size_t i = 0; i < history.arrows.size(); ++i) {
     if (is_drawn(history.arrows[i].from) || is_drawn(history.arrows[i].to)) view.arrows.push_back(i);
   }
-  LowerNotes(history, view.points);
+  if (IsOfPair(history)) {
+    SortByTime(history, &view.points);
+  } else {
+    LowerNotes(history, view.points);
+  }
   return view;
 }
 

@@ -48,7 +48,8 @@ struct DrawOptions {
   double width = 820;  // Exceeded only if there are too many lanes for it.
 };
 
-// The visible part of a history. Except for notes, it has the order of the history.
+// The visible part of a history. Except for notes, it has the order of the history; at a pair, that of
+// SortByTime.
 struct View {
   std::vector<size_t> points;     // Indices into History::points, one for each row.
   std::vector<size_t> arrows;     // Indices into History::arrows: those with a visible end.
@@ -57,6 +58,14 @@ struct View {
   size_t earlier_left_out = 0;    // Events before the window.
   size_t later_left_out = 0;      // Events after the window, or beyond events_max.
 };
+
+bool IsOfPair(const History& history);
+
+// Sorts indices into History::points by the wall clocks, but never puts an event before one of its causes.
+//
+// Timeouts drive a fail-over, and move no counter. So by the counters, a primary could seem to step down
+// before its replica has taken over, although it did so seconds later.
+void SortByTime(const History& history, std::vector<size_t>* points);
 
 // Selects the visible events. The filters keep or hide both ends of a message together. A moving window
 // reaches the sending of a message before its receipt, even if the wall clocks of the nodes disagree.

@@ -42,7 +42,8 @@ class Drawing {
   std::string Head() const;
   std::string Lanes();
   std::string Bands(size_t lane);
-  bool IsHybridPair() const;
+  const char* Axis() const;
+  bool HasHybridCounter() const;
   std::string LaneHeads(double top) const;
   std::string Stripes() const;
   std::string EventAt(const PlacedEvent& event);
@@ -86,15 +87,18 @@ std::string Drawing::Head() const {
                    Fit(Printable(options_.subtitle), room / kNoteFont));
     text += '\n';
   }
-  const char* const axis = IsHybridPair() ? "↓ Hybrid clock: a Lamport counter that keeps up with UTC"
-                                          : "↓ Lamport counter, not time";
-  return text + TextAt({Metrics::kMargin, HeadTop() - 5}, Anchor::kStart, "note", axis) + "\n";
+  return text + TextAt({Metrics::kMargin, HeadTop() - 5}, Anchor::kStart, "note", Axis()) + "\n";
 }
 
-bool Drawing::IsHybridPair() const {
-  return std::any_of(history_.points.begin(), history_.points.end(), [](const Point& point) {
-    return point.event.is_primary.has_value() && IsHybridCounter(point.event.counter);
-  });
+const char* Drawing::Axis() const {
+  if (!IsOfPair(history_)) return "↓ Lamport counter, not time";
+  return HasHybridCounter() ? "↓ Time. Hybrid clock: a Lamport counter that follows UTC"
+                            : "↓ Time, with Lamport counters";
+}
+
+bool Drawing::HasHybridCounter() const {
+  return std::any_of(history_.points.begin(), history_.points.end(),
+                     [](const Point& point) { return IsHybridCounter(point.event.counter); });
 }
 
 // Marks the rows in which the node is the primary. Events above the first row tell how it begins.
@@ -209,10 +213,10 @@ std::string Drawing::EventAt(const PlacedEvent& event) {
 
 std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
-  if (!view_.points.empty() && IsHybridPair()) {
-    notes.push_back(
-        "A hybrid clock counts events, and each write also advances it to the wall clock. So an effect has a "
-        "higher counter than its cause, but a counter can be older than its event.");
+  if (IsOfPair(history_)) {
+    notes.push_back("Rows follow the wall clocks of the nodes, but no effect stands above its cause.");
+    if (HasHybridCounter())
+      notes.push_back("A hybrid clock counts events, and only a write advances it to the wall clock.");
   } else if (!view_.points.empty()) {
     notes.push_back(
         "Rows follow the Lamport counters, not the time. Hidden events use the numbers in between.");

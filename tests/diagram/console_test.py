@@ -108,7 +108,7 @@ class WitnessTest(unittest.TestCase):
     def assert_rows(self, reader, node, *patterns):
         """Waits until the lane of the node has rows that match the patterns, in this order."""
         def has_all(rows):
-            own = iter(row for row in rows if row.startswith(f"{node} "))
+            own = iter(row for row in rows if row[0] == node)
             return all(any(re.search(pattern, row) for row in own) for pattern in patterns)
 
         reader.until(ROWS, has_all)

@@ -386,6 +386,7 @@ class Console {
     for (const Json& json : notes) {
       Event note = diagram::MakeNote(json.at("node"), json.at("counter"), json.at("text"));
       note.unix_us = (now_ms - json.at("age_ms").get<uint32_t>()) * 1000;
+      if (json.value("is_fault", false)) trace->recorder().MoveToFaultCall(&note);
       diagram::InsertNote(std::move(note), &events);
     }
     absl::StatusOr<diagram::History> history = diagram::Build(std::move(events), ids);

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "clients/diagram/history.h"
 #include "services/common/reasons.h"
@@ -12,6 +13,7 @@ namespace {
 struct PairNote {
   const char* what;  // See diagram::Event::what.
   std::string words;
+  bool is_quiet = false;
 };
 
 // Returns what an error tells a client about its attempt, or an empty text.
@@ -20,15 +22,20 @@ const char* MeaningOfError(const std::string& error) {
   return error == reasons::kPrimaryLost ? "outcome unknown" : "";
 }
 
-PairNote NoteOnRoles(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, bool is_primary) {
-  const std::string& detail = traced.detail();
-  if (was_primary.value_or(is_primary) != is_primary) {
-    return {diagram::kNewRole, absl::StrCat(is_primary ? "becomes the primary" : "is no longer the primary",
-                                            detail.empty() ? "" : "; ", detail)};
-  }
-  if (!detail.empty()) return {"pair", detail};
-  if (is_primary) return {"pair", "is the primary"};
-  return {"pair", traced.primary().empty() ? "has no primary" : "is the replica of " + traced.primary()};
+PairNote NoteOnRoles(const kv::v1::TraceEvent& traced, const std::optional<std::string>& former_primary,
+                     const std::string& node_id) {
+  const std::string& primary = traced.primary();
+  // Advice for an operator may follow the semicolon.
+  const std::string news = traced.detail().substr(0, traced.detail().find("; "));
+  const std::string reason = news.empty() ? "" : "; " + news;
+  const bool is_new = former_primary.value_or(primary) != primary;
+  if (is_new && primary == node_id) return {diagram::kNewRole, "becomes the primary" + reason};
+  if (is_new && former_primary == node_id) return {diagram::kNewRole, "is no longer the primary" + reason};
+  if (is_new && !primary.empty()) return {"pair", "becomes the replica of " + primary};
+  // Another node only repeats what its primary or its witness has said.
+  if (!news.empty()) return {"pair", news, former_primary == primary && primary != node_id};
+  if (primary == node_id) return {"pair", "is the primary"};
+  return {"pair", primary.empty() ? "has no primary" : "is the replica of " + primary};
 }
 
 std::string WordsOfReplay(const kv::v1::TraceEvent& traced) {
@@ -41,7 +48,8 @@ std::string WordsOfReplay(const kv::v1::TraceEvent& traced) {
 }
 
 // Returns nullopt for an event with a counter of its own.
-std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary,
+std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced,
+                                   const std::optional<std::string>& former_primary,
                                    const diagram::Event& event) {
   const std::string& peer = traced.peer();
   const std::string& detail = traced.detail();
@@ -56,7 +64,8 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced, std::option
     case kv::v1::TRACE_EVENT_KIND_WAIT:
       return PairNote{"wait", absl::StrCat("holds its answer until ", peer, " confirms ", detail)};
     case kv::v1::TRACE_EVENT_KIND_CONFIRMATION:
-      return PairNote{"confirmation", absl::StrCat("may answer, because ", peer, " has confirmed ", detail)};
+      return PairNote{diagram::kConfirmation,
+                      absl::StrCat("may answer, because ", peer, " has confirmed ", detail)};
     case kv::v1::TRACE_EVENT_KIND_CLAIM:
       return PairNote{"claim", "asks the witness for the right to serve alone"};
     case kv::v1::TRACE_EVENT_KIND_CLAIM_GRANTED:
@@ -66,7 +75,7 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced, std::option
     case kv::v1::TRACE_EVENT_KIND_CLAIM_UNANSWERED:
       return PairNote{"unanswered", "the witness does not answer"};
     case kv::v1::TRACE_EVENT_KIND_PAIR:
-      return NoteOnRoles(traced, was_primary, event.is_primary == true);
+      return NoteOnRoles(traced, former_primary, event.node);
     case kv::v1::TRACE_EVENT_KIND_UNDO:
       return PairNote{"undo", absl::StrCat("undoes its unacknowledged writes of ", diagram::KeysOf(event))};
     case kv::v1::TRACE_EVENT_KIND_REPLAY:
@@ -96,20 +105,29 @@ bool IsOfCall(kv::v1::TraceEventKind kind) {
 
 }  // namespace
 
-bool IsOfFailover(const kv::v1::TraceEvent& traced) {
-  return !traced.error().empty() ||
-         (traced.kind() >= kv::v1::TRACE_EVENT_KIND_CLAIM && traced.kind() <= kv::v1::TRACE_EVENT_KIND_UNDO);
+bool IsQuietAtPair(const kv::v1::TraceEvent& traced) {
+  if (IsOfCall(traced.kind()) && absl::StartsWith(traced.detail(), "Explain")) return true;
+  const bool is_of_failover =
+      traced.kind() >= kv::v1::TRACE_EVENT_KIND_CLAIM && traced.kind() <= kv::v1::TRACE_EVENT_KIND_UNDO;
+  return traced.keys().empty() && traced.error().empty() && !is_of_failover;
 }
 
-void AddPairFacts(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, diagram::Event* event) {
+bool HasChangedFaults(const kv::v1::TraceEvent& traced) {
+  return traced.has_primary() &&
+         (traced.detail() == "SetLinkFaultResponse" || traced.detail() == "ClearLinkFaultsResponse");
+}
+
+void AddPairFacts(const kv::v1::TraceEvent& traced, const std::optional<std::string>& former_primary,
+                  diagram::Event* event) {
   if (!traced.has_primary()) return;
   event->is_primary = traced.primary() == event->node;
   event->request_id = traced.request_id();
   event->error = traced.error();
-  if (std::optional<PairNote> note = PairNoteOf(traced, was_primary, *event)) {
+  if (std::optional<PairNote> note = PairNoteOf(traced, former_primary, *event)) {
     event->kind = diagram::Event::Kind::kNote;
     event->what = note->what;
     event->detail = std::move(note->words);
+    event->is_quiet |= note->is_quiet;
     event->previous_counter.reset();
     event->message = {};
   } else if (IsOfCall(traced.kind())) {

@@ -11,12 +11,17 @@
 
 namespace lamppost::cli {
 
-// Whether the event matters even without a key: an error, a claim or a change of the primary.
-bool IsOfFailover(const kv::v1::TraceEvent& traced);
+// Whether a diagram hides the event of a pair by default: it concerns no key and is no step of a fail-over,
+// or it only inspects one node.
+bool IsQuietAtPair(const kv::v1::TraceEvent& traced);
+
+// Whether the event of a pair answers a call that has set or cleared faults.
+bool HasChangedFaults(const kv::v1::TraceEvent& traced);
 
 // Completes an event that already has the fields which a cluster reports, too. Changes nothing in a cluster.
-// `was_primary`: the role in the node's previous PAIR note, if there is one.
-void AddPairFacts(const kv::v1::TraceEvent& traced, std::optional<bool> was_primary, diagram::Event* event);
+// `former_primary`: the primary in the node's previous PAIR note, if there is one.
+void AddPairFacts(const kv::v1::TraceEvent& traced, const std::optional<std::string>& former_primary,
+                  diagram::Event* event);
 
 }  // namespace lamppost::cli
 

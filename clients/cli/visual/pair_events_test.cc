@@ -74,11 +74,27 @@ TEST_F(PairEventsTest, AFilterOfKeysKeepsTheStepsOfAFailover) {
                                      "A 1: undoes its unacknowledged writes of x and 1 more"));
 }
 
+TEST_F(PairEventsTest, RowsFollowTheTimeButNoEffectPrecedesItsCause) {
+  Report('A', "A", "SEND", 1, "peer: 'B' keys: 'x' at { seconds: 2 }");
+  Report('B', "A", "RECEIVE", 2, "peer: 'A' sent_counter: 1 keys: 'x' at { seconds: 1 }");
+  Report('A', "A", "CLAIM_REFUSED", 1, "at { seconds: 9 }");
+  Report('B', "A", "CLAIM_GRANTED", 2, "at { seconds: 5 }");
+  EXPECT_THAT(Rows(), ElementsAre("A 1: (primary) sends x to B", "B 2: receives x from A",
+                                  "B 2: the witness agrees", "A 1: (primary) the witness refuses"));
+}
+
+TEST_F(PairEventsTest, AConfirmationFollowsItsReceiptEvenIfTheWallClocksDiffer) {
+  Report('A', "A", "SEND", 1, "peer: 'B' keys: 'x' at { seconds: 1 }");
+  Report('B', "A", "RECEIVE", 2, "peer: 'A' sent_counter: 1 keys: 'x' at { seconds: 9 }");
+  Report('A', "A", "CONFIRMATION", 2, "peer: 'B' keys: 'x' detail: 'x = 1' at { seconds: 2 }");
+  EXPECT_EQ(Rows().back(), "A 2: (primary) may answer, because B has confirmed x = 1");
+}
+
 TEST_F(PairEventsTest, TheAxisExplainsOnlyAHybridClock) {
   Report('A', "A", "PAIR", 1);
-  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Lamport counter, not time"));
+  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Time, with Lamport counters"));
   Report('A', "A", "WRITE", 1'800'000'000'000'000, "keys: 'x'");
-  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("↓ Hybrid clock"));
+  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Hybrid clock: a Lamport counter"));
 }
 
 TEST_F(PairEventsTest, ABandMarksAPrimaryWhoseEventsPrecedeTheWindow) {

@@ -482,7 +482,10 @@ absl::Status ScenarioRunner::CleanUp() {
     kv::v1::ResolveConflictRequest resolve;
     resolve.set_key(key);
     resolve.set_keep_winner(true);
-    a().admin->ResolveConflict(resolve, ShortCall());  // Fails for most keys, because they have no conflict.
+    kv::v1::ExplainRequest explain;
+    explain.set_key(key);
+    if (a().admin->Explain(explain, ShortCall()).response.rivals_size() > 0)
+      a().admin->ResolveConflict(resolve, ShortCall());  // Fails if the conflicts are resolved already.
     // A pair needs a moment to find its primary after the faults.
     const auto deleted = deleter->Delete(key, {kStepTimeoutMs});
     if (first.ok()) first = deleted.status;

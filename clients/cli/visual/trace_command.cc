@@ -2,6 +2,7 @@
 #include "clients/cli/visual/trace_command.h"
 
 #include <algorithm>
+#include <numeric>
 #include <optional>
 #include <string>
 #include <utility>
@@ -117,9 +118,12 @@ int PrintStored(Context* context, const std::vector<diagram::Event>& events) {
   const auto print = [&](const diagram::Event& event) {
     if (IsPrinted(event, context->arguments().trace.draw.keys)) out << table.LineOf(event);
   };
-  for (const diagram::Point& point : history->points) {
-    print(point.event);
-    std::ranges::for_each(point.marks, print);
+  std::vector<size_t> rows(history->points.size());
+  std::iota(rows.begin(), rows.end(), 0);
+  if (diagram::IsOfPair(*history)) diagram::SortByTime(*history, &rows);
+  for (const size_t row : rows) {
+    print(history->points[row].event);
+    std::ranges::for_each(history->points[row].marks, print);
   }
   return kExitDone;
 }
@@ -252,7 +256,8 @@ std::string WhatOf(const TraceEvent& event) {
 
 // A refused message has no keys, because the receiver has not looked at them.
 bool IsQuiet(const TraceEvent& event) {
-  return event.keys().empty() && event.refusal() == kv::v1::SYNC_REFUSAL_UNSPECIFIED && !IsOfFailover(event);
+  if (event.refusal() != kv::v1::SYNC_REFUSAL_UNSPECIFIED) return false;
+  return event.has_primary() ? IsQuietAtPair(event) : event.keys().empty();
 }
 
 // Returns whether the event reports a fault of a message that was sent earlier.
@@ -298,11 +303,12 @@ Event CommonPartOf(const std::string& node_id, const TraceEvent& traced) {
   return event;
 }
 
-// `was_primary`: see AddPairFacts.
-Event EventOf(const std::string& node_id, const TraceEvent& traced, std::optional<bool> was_primary = {}) {
+// `former_primary`: see AddPairFacts.
+Event EventOf(const std::string& node_id, const TraceEvent& traced,
+              const std::optional<std::string>& former_primary = {}) {
   Event event = CommonPartOf(node_id, traced);
   // A fault is reported later than its message, or by the other node, so its role would mislead.
-  if (!IsMessageFault(traced)) AddPairFacts(traced, was_primary, &event);
+  if (!IsMessageFault(traced)) AddPairFacts(traced, former_primary, &event);
   return event;
 }
 
@@ -365,7 +371,7 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
   Node& node = nodes_[index];
   const bool is_new_process = node.boot_id != message.boot_id();
   if (is_new_process) node.counter = message.clock().counter();
-  if (is_new_process) node.is_primary.reset();
+  if (is_new_process) node.primary.reset();
   if (is_new_process && (node.boot_id || (node.is_broken && MicrosOf(message.started_at()) > began_unix_us_)))
     Hold(node.counter, NodeEvent(Event::Kind::kStart, node.node_id, MicrosOf(message.started_at()), ""));
   // A node is traced only a moment after its start.
@@ -376,8 +382,8 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
     if (held_.size() >= kHeldMax) return HoldGap(&node);
     node.has_gap = false;
     if (!IsMessageFault(traced)) node.counter = traced.counter();
-    Event event = EventOf(node.node_id, traced, node.is_primary);
-    if (traced.kind() == kv::v1::TRACE_EVENT_KIND_PAIR) node.is_primary = event.is_primary;
+    Event event = EventOf(node.node_id, traced, node.primary);
+    if (traced.kind() == kv::v1::TRACE_EVENT_KIND_PAIR) node.primary = traced.primary();
     const uint64_t counter = event.counter;
     Hold(counter, std::move(event));
   }
@@ -506,6 +512,22 @@ std::map<std::string, absl::Status> TraceRecorder::UntracedNodes() const {
   return untraced;
 }
 
+void TraceRecorder::MoveToFaultCall(Event* note) const {
+  constexpr int64_t kLatenessUsMax = 2'000'000;  // An older call has caused another change.
+  absl::MutexLock lock(&mutex_);
+  const auto node = std::ranges::find(nodes_, note->node, &Node::node_id);
+  if (node == nodes_.end() || node->processes.empty()) return;
+  const std::vector<TraceEvent>& events = node->processes.back().events;
+  const auto call = std::find_if(events.rbegin(), events.rend(), [&](const TraceEvent& event) {
+    return event.counter() <= note->counter && HasChangedFaults(event);
+  });
+  if (call == events.rend()) return;
+  const int64_t unix_us = MicrosOf(call->at()) + node->behind_us.value_or(0);
+  if (note->unix_us - unix_us > kLatenessUsMax) return;
+  note->counter = call->counter();
+  note->unix_us = unix_us;
+}
+
 size_t TraceRecorder::Load() const {
   absl::MutexLock lock(&mutex_);
   return load_;
@@ -570,7 +592,7 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
                               const MessageFaults& faults, diagram::Quiet quiet,
                               std::vector<Event>* events) const {
   auto gap = process.gaps.begin();
-  std::optional<bool> is_primary;  // By the latest PAIR note.
+  std::optional<std::string> primary;  // By the latest PAIR note.
   for (size_t i = 0; i <= process.events.size(); ++i) {
     if (gap != process.gaps.end() && *gap == i) {
       events->push_back(NodeEvent(Event::Kind::kGap, node.node_id, 0, "events may be missing"));
@@ -578,8 +600,8 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
     }
     if (i == process.events.size() || IsMessageFault(process.events[i])) continue;
     if (quiet == diagram::Quiet::kHidden && IsQuiet(process.events[i])) continue;
-    Event event = EventOf(node.node_id, process.events[i], is_primary);
-    if (process.events[i].kind() == kv::v1::TRACE_EVENT_KIND_PAIR) is_primary = event.is_primary;
+    Event event = EventOf(node.node_id, process.events[i], primary);
+    if (process.events[i].kind() == kv::v1::TRACE_EVENT_KIND_PAIR) primary = process.events[i].primary();
     event.unix_us += node.behind_us.value_or(0);
     for (const kv::v1::VectorEntry& entry : process.events[i].vector()) {
       event.vector[names.at({entry.node_id(), entry.boot_id()})] = entry.events();

@@ -77,8 +77,8 @@ class TracePrinter : public client::TraceReceiver {
     std::optional<uint64_t> boot_id;
     uint64_t counter = 0;  // Of its latest event or message.
     bool is_broken = false;
-    std::optional<bool> is_primary;  // By its latest PAIR note.
-    bool has_gap = false;            // Its latest line says that events are missing.
+    std::optional<std::string> primary;  // By its latest PAIR note.
+    bool has_gap = false;                // Its latest line says that events are missing.
   };
   // The counter; whether the line is no event of a clock; the node; whether the line is a mark.
   using Order = std::tuple<uint64_t, bool, std::string, bool>;
@@ -124,6 +124,10 @@ class TraceRecorder : public client::TraceReceiver {
   // Returns the trace so far, with each node's events in order. With kLatest, all times are those of this
   // host.
   std::vector<diagram::Event> Events(diagram::Quiet quiet = diagram::Quiet::kShown) const;
+
+  // A page notices a changed fault only a moment later. At a pair, whose rows follow the time, moves the note
+  // about that change back to the call that has caused it.
+  void MoveToFaultCall(diagram::Event* note) const;
 
   // Returns the number of requests and of events about keys that have arrived so far. A write counts once for
   // each key.
