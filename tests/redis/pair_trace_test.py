@@ -28,7 +28,7 @@ INCREMENT = {"key": "visits", "requestId": "first-visit"}
 
 
 def reason_of(answer):
-    return next((detail["debug"]["reason"] for detail in answer.get("details", []) if "reason" in detail["debug"]), None)
+    return next(filter(None, (detail["debug"].get("reason") for detail in answer.get("details", []))), None)
 
 
 def open_stream(node, method, *requests):
@@ -90,8 +90,8 @@ def line_of(event):
 def story_of(trace):
     """Returns the lines of the events that are the same in every run.
 
-    That leaves out bookkeeping, the messages of a catch-up, and the steps between two primaries. A lost call ends on
-    another thread than the claim, so its error moves behind the notes next to it.
+    That leaves out bookkeeping, the messages of a catch-up, and the PAIR notes without a new primary. A lost call ends
+    on another thread than the claim. So its error moves behind the notes next to it, and has "?" as its primary.
     """
     def is_fixed(event):
         if event["kind"] in ("SEND", "RECEIVE", "DROP"):
@@ -230,7 +230,7 @@ class PairTraceTest(ServerTest):
         self.assertEqual([event for event in self.of_b.find("REQUEST") if "Response" in event["detail"]], [])
 
     def test_a_request_with_a_counter_ahead_of_the_replica_is_no_event_there(self):
-        ahead = int(self.b.post(KV + "Status")["clock"]["counter"]) + 10**10
+        ahead = int(self.b.post(KV + "Status")["clock"].get("counter", 0)) + 1000
         self.b.post(KV + "Put", key="x", value={"text": "1"}, clock={"counter": ahead})
         self.of_b.wait_for("PASS_UNCHANGED", detail="PutRequest", keys=["x"], peer="A")
         self.assertNotIn("peer", self.of_a.wait_for("REQUEST", keys=["x"]))
