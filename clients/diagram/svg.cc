@@ -62,6 +62,7 @@ class Drawing {
   const History& history_;
   const DrawOptions& options_;
   const View view_;
+  const bool is_pair_ = IsOfPair(history_);
   Layout layout_;
   std::set<Sign> used_;
 };
@@ -91,7 +92,7 @@ std::string Drawing::Head() const {
 }
 
 const char* Drawing::Axis() const {
-  if (!IsOfPair(history_)) return "↓ Lamport counter, not time";
+  if (!is_pair_) return "↓ Lamport counter, not time";
   return HasHybridCounter() ? "↓ Time. Hybrid clock: a Lamport counter that follows UTC"
                             : "↓ Time, with Lamport counters";
 }
@@ -190,6 +191,12 @@ std::string Drawing::TextOf(const PlacedEvent& placed) const {
   std::string text;
   if (!IsOfProcess(event.kind))
     text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "counter", CounterText(event.counter));
+  // The counters stand still during a timeout, so the notes of a pair show how long it takes.
+  if (is_pair_ && IsOfProcess(event.kind) && IsHybridCounter(event.unix_us)) {
+    const std::string time = "at " + CounterText(event.unix_us).substr(0, sizeof("12:00:00.0") - 1);
+    if (WidthEm(time) * kNoteFont < layout_.counters_right)
+      text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "note", time);
+  }
   const auto add = [&](const std::vector<std::string>& lines, absl::string_view style) {
     for (const std::string& line : lines) {
       text += TextAt({layout_.labels_left, y}, Anchor::kStart, style, line);
@@ -213,7 +220,7 @@ std::string Drawing::EventAt(const PlacedEvent& event) {
 
 std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
-  if (IsOfPair(history_)) {
+  if (is_pair_) {
     notes.push_back("Rows follow the wall clocks of the nodes, but no effect stands above its cause.");
     if (HasHybridCounter())
       notes.push_back("A hybrid clock counts events, and only a write advances it to the wall clock.");

@@ -135,10 +135,15 @@ class WitnessTest(unittest.TestCase):
         self.assertIn("B knows the request id, and repeats the first result: scenario/visits = 1", output)
         reader.sees("#node-B", "primary")
         reader.sees("#node-A", "replica")
+        self.assert_rows(reader, "A", "sends DeleteResponse scenario/visits to a client")
+        reader.look("failover")
+        while "Delete" in str(rows := reader.until(ROWS)):  # Leaves out the clean-up of the scenario.
+            reader.click("#step-back")
+            reader.until(ROWS, lambda now: now != rows)
         self.assert_failover_is_drawn(reader)
         self.assertEqual(a.cli("fault", "list"), "no faults\n")
         self.assertEqual(a.cli("scan", "scenario/"), "")
-        reader.look("failover")
+        reader.save_diagram("failover")  # For docs/labs/failover.md.
         self.assert_failover_is_drawn(Reader(Page(self.browser, str(a.folder / "scenario-failover.html"))))
 
     def test_shows_an_undo(self):

@@ -213,6 +213,17 @@ class Reader:
             self.until(f"{FLAWS} // {name} at {width}", lambda flaws: not flaws)
         self.resize(*SCREENS[0])
 
+    def save_diagram(self, name):
+        """Leaves a picture of the whole diagram among the test's outputs."""
+        if folder := os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR"):
+            self.resize(1440, 2000)
+            self.until(IS_DRAWN)
+            box = self.page.value("document.querySelector('#drawings svg').getBoundingClientRect().toJSON()")
+            clip = {name: box[name] for name in ("x", "y", "width", "height")} | {"scale": 1}
+            with open(f"{folder}/{name}.png", "wb") as file:
+                file.write(base64.b64decode(self.page.call("Page.captureScreenshot", clip=clip)["data"]))
+            self.resize(*SCREENS[0])
+
     def _save_picture(self, path, scheme, is_whole):
         self.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
         with open(path, "wb") as file:
