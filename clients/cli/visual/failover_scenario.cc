@@ -93,9 +93,10 @@ class FailoverPlay {
   }
 
   absl::Status AwaitTakeOver() {
-    const absl::Status status =
+    absl::Status status =
         AwaitPrimaryAt(&runner_, replica_, replica_.node_id,
                        absl::StrCat("the witness lets ", replica_.node_id, " serve alone, as the primary"));
+    if (status.ok()) status = runner_.RenewFaults();  // The next step can take as long again.
     if (!status.ok()) return status;
     return AwaitPrimaryAt(&runner_, primary_, "", primary_.node_id + " is no longer the primary");
   }

@@ -318,7 +318,7 @@ absl::Status ScenarioRunner::SetFault(ScenarioNode& from, kv::v1::LinkFault faul
   PrintAction(what);
   fault.set_for_ms(kFaultDurationMs);
   const auto sender = static_cast<size_t>(&from - nodes_.data());
-  faults_.emplace_back(sender, fault.to());
+  faults_.emplace_back(sender, fault);
   const auto set = from.admin->SetLinkFault(fault, ShortCall());
   NoteFault(from, set.response.clock().counter(), fault.to(),
             fault.pause() ? "paused"
@@ -339,16 +339,24 @@ void ScenarioRunner::NoteFault(const ScenarioNode& node, uint64_t counter, const
   notes_.push_back(diagram::MakeNote(node.node_id, counter, start + to));
 }
 
+absl::Status ScenarioRunner::RenewFaults() {
+  for (const auto& [sender, fault] : faults_) {
+    if (const auto set = nodes_[sender].admin->SetLinkFault(fault, ShortCall()); !set.ok()) return set.status;
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ScenarioRunner::ClearFaults() {
   absl::Status first;
-  std::vector<std::pair<size_t, std::string>> remaining;
-  for (const auto& [sender, to] : std::exchange(faults_, {})) {
+  std::vector<std::pair<size_t, kv::v1::LinkFault>> remaining;
+  for (const auto& [sender, fault] : std::exchange(faults_, {})) {
+    const std::string& to = fault.to();
     const auto cleared = nodes_[sender].admin->ClearLinkFaults(to, ShortCall());
     if (cleared.ok()) {
       NoteFault(nodes_[sender], cleared.response.clock().counter(), to, to.empty() ? "resumed" : "healed");
       continue;
     }
-    remaining.emplace_back(sender, to);
+    remaining.emplace_back(sender, fault);
     if (first.ok()) first = cleared.status;
   }
   faults_ = std::move(remaining);

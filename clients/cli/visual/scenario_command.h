@@ -64,6 +64,8 @@ class ScenarioRunner {
   // ---- Steps
   // Sets a fault and prints `what`.
   absl::Status SetFault(ScenarioNode& from, kv::v1::LinkFault fault, const std::string& what);
+  // Lets the faults of SetFault last for another minute.
+  absl::Status RenewFaults();
   // Removes all faults of SetFault. Tries all of them and returns the first error.
   absl::Status ClearFaults();
   // The response contains the version.
@@ -110,7 +112,7 @@ class ScenarioRunner {
 
   Context* const context_;
   std::vector<ScenarioNode> nodes_;
-  std::vector<std::pair<size_t, std::string>> faults_;  // The sending node and the destination of each fault.
+  std::vector<std::pair<size_t, kv::v1::LinkFault>> faults_;  // With the index of the sending node.
   std::vector<std::string> keys_;                       // Keys to delete at the end.
   client::ClientSession writes_session_;                // Covers all writes.
   std::vector<diagram::Event> notes_;
