@@ -1,243 +1,344 @@
-"""An operator gets a pair with a witness back after drawn disasters. This is `./run chaos --witness`.
+"""What an operator sees of the primary, the hand-over, the shapes, a third node, and the heartbeats of real nodes."""
 
-The operator knows only which hosts are gone for good, and runs each command that `lamppost health` prints, word for
-word. A round fails if
-- such a command fails, or the pair does not become safe again;
-- `health` says that nothing is lost, although something is;
-- the pair goes on by itself without acknowledged writes, although a store or the witness could tell.
-"""
-
-import argparse
 import contextlib
-import dataclasses
-import itertools
-import os
-import random
-import re
-import shlex
-import shutil
+import http.client
+import json
+import ssl
 import subprocess
 import time
-import unittest
 
-from tests.redis.resp import Connection, is_refusal
-from tests.redis.servers import RedisNode, logs_after_failure, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, SAFE, TIMEOUT_S, Node, start, wait_for
+from tests.redis.network import Proxy, Wire
+from tests.redis.resp import encode
+from tests.redis.servers import NodeWithRoles, RedisNode, ServerTest, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, VERDICTS, Node, cluster, start, wait_for, wait_until_converged
 
-# What the primary is doing when the disaster strikes.
-IN_SYNC, ALONE, SOURCE = MOMENTS = "has its replica in sync", "serves alone", "fills its emptied replica"
-# The fates of a host. A dead host returns with an empty disk, but only once the pair serves.
-SPARED, RESTARTED, EMPTIED, DEAD = FATES = "is spared", "restarts", "loses its disk", "dies"
-AWAY = "is away"  # The witness returns with its disk, but only once the pair serves.
-LARGE_KEYS, LARGE_VALUE_BYTES = 200, 100_000
+API = "lamppost.kv.v1."
+HEARTBEAT = API + "ReplicationService/Heartbeat"
+HAND_OVER = API + "AdminService/HandOver"
 
 
-@dataclasses.dataclass(frozen=True)
-class Disaster:
-    moment: str
-    primary: str
-    replica: str
-    witness: str
-
-    def __str__(self):
-        return (f"while the primary {self.moment}, it {self.primary}, the replica {self.replica}, and the witness "
-                f"{self.witness}")
-
-    def may_go_unnoticed(self):
-        """Whether neither a store nor the witness can tell of a loss."""
-        has_replica_data = self.replica in (SPARED, RESTARTED) and self.moment != SOURCE
-        return self.primary in (EMPTIED, DEAD) and not has_replica_data and self.witness != SPARED
+def primary_first(*nodes):
+    primary = wait_until_in_sync(*nodes)
+    return sorted(nodes, key=lambda node: node is not primary)
 
 
-def draw_disasters(draw):
-    """Yields each combination once, in a random order, and then begins again."""
-    disasters = [Disaster(*each) for each in itertools.product(MOMENTS, FATES, FATES, (SPARED, AWAY, EMPTIED, DEAD))
-                 if each[1:3] != (DEAD, DEAD)]
-    while True:
-        yield from draw.sample(disasters, len(disasters))
+def failure_of(node, *words):
+    result = subprocess.run([PROGRAMS.cli, "--node", node.address, "-o", "json", *words], capture_output=True,
+                            text=True, check=False)
+    assert result.returncode == 3, result
+    return result.stderr
 
 
-def is_running(server):
-    return server.process.poll() is None
+class StatusTest(ServerTest):
+    def test_status_and_metrics_show_the_primary(self):
+        primary, replica = primary_first(*self.start_pair())
+        summary = rf"primary {primary.id}, epoch \d+, in sync A,B\n"
+        self.assertRegex(replica.cli("status"), rf"pair +{summary}last change +epoch ")
+        self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status", exit_codes=VERDICTS),
+                         rf"\nPair at [AB],[AB]: {summary}")
+        self.assertEqual([node.metric("lamppost_kv_pair_primary") for node in (primary, replica)], [1, 0])
+        epoch = primary.metric("lamppost_kv_pair_epoch")
+        self.assertEqual(epoch, int(primary.json("status")["pair"]["epoch"]))
+        self.assertEqual(primary.metric(f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'), 1)
+        self.assertFalse(any(value for name, value in primary.metrics().items() if "Heartbeat" in name))
+
+        replica.stop()
+        self.assertIn(f"in-sync set {primary.id}: ", primary.log())
+        self.assertEqual(primary.metrics()[f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'], 0)
+        self.assertGreater(primary.metric("lamppost_kv_pair_epoch"), epoch)
+
+    def test_a_node_is_joining_while_it_waits_for_a_member(self):
+        primary, replica = primary_first(*self.start_pair())
+        replica.stop()
+        primary.stop()
+        replica.options += ["--failover-wait", "forever"]
+        replica.start()
+        wait_for("the state joining", lambda: replica.post(API + "KvService/Status")["state"] == "NODE_STATE_JOINING")
+        self.assertFalse(Node.is_ready(replica))
+        self.assertEqual(replica.metric('lamppost_kv_state{state="joining"}'), 1)
+        self.assertIn("no primary", replica.cli("status"))
+        wait_for("the warning", lambda: "clients wait " in replica.log())
+        self.assertIn("NOT_PRIMARY", failure_of(replica, "hand-over", replica.id))
+        start(primary)
+        replica.wait_until_ready()
+
+    def test_a_removed_node_answers_with_an_error(self):
+        primary, replica = primary_first(*self.start_pair())
+        primary.call("SET", "x", 1)
+        primary.cli("member", "remove", replica.id, "--force", "--yes")
+        wait_for("the removal", lambda: replica.json("status")["state"] == "NODE_STATE_REMOVED")
+        wait_for("the end of its route", lambda: not replica.json("status")["pair"]["primary"])
+        self.assert_error(replica.call("GET", "x"), "LOADING .*member")
+
+    def test_a_node_with_users_passes_no_client_to_a_node_without(self):
+        primary, replica = primary_first(*self.start_pair())
+        tls = self.folder() / "tls"
+        PROGRAMS.run("tls", "init", tls, "user/alice=read")
+        replica.stop()
+        replica.options += ["--access-file", tls / "access"]
+        replica.start()
+        wait_for("the replica", lambda: Node.is_ready(replica))
+        self.connect(replica).socket.sendall(encode("SET", "x", 1))
+        wait_for("the warning", lambda: "the same --access-file" in replica.log())
+        self.assertIsNone(primary.call("GET", "x"))
+
+    def test_two_primaries_are_counted_when_they_meet(self):
+        nodes = a, b = primary_first(*self.start_pair())
+        a.cli("fault", "cut", "A", "B")
+        wait_until_in_sync(a)
+        wait_until_in_sync(b)
+        a.cli("fault", "clear")
+        wait_until_in_sync(a, b)
+        self.assertGreater(sum(node.metric("lamppost_kv_pair_primaries_met_total") for node in nodes), 0)
+
+    def test_an_undone_write_is_explained_and_can_be_restored(self):
+        former, other = primary_first(*self.start_pair())
+        client = self.connect(former)
+        client.call("SET", "old", "before")
+        former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
+        client.send(encode("MSET", "old", "after", "new", "after"))
+        wait_for("the commit", lambda: former.own_value("new"))
+        former.kill()
+        wait_until_in_sync(other)
+        start(former)
+        wait_until_converged([former, other])
+
+        self.assertEqual(former.metric("lamppost_kv_pair_undone_keys_total"), 2)
+        self.assertRegex(other.cli("conflicts"), r"new .* after +- +\(no value\) +undo +open")
+        self.assertRegex(other.cli("conflicts", "old"), r"undone .* after\n +restored .* before\n +a former primary")
+        self.assertRegex(other.cli("explain", "old"), r"after  undone, back to  .* before  open")
+        self.assertIn("after  undone, back to  (no value)  open", other.cli("explain", "new", exit_codes=(1,)))
+        other.cli("conflicts", "resolve", "new", "--keep", "loser")
+        other.cli("conflicts", "resolve", "old", "--keep", "winner")
+        wait_until_converged([former, other])
+        self.assertEqual(former.call("MGET", "old", "new"), [b"before", b"after"])
+        self.assertEqual(int(former.json("status")["ledger_open"]), 0)
+
+    def test_an_undone_push_can_be_put_back(self):
+        former, other = primary_first(*self.start_pair())
+        client = self.connect(former)
+        client.call("RPUSH", "jobs", "a", "b", "c")
+        former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
+        before = former.post(API + "KvService/Status")["contentHash"]
+        client.send(encode("RPUSH", "jobs", "d"))
+        wait_for("the commit", lambda: former.post(API + "KvService/Status")["contentHash"] != before)
+        former.kill()
+        wait_until_in_sync(other)
+        start(former)
+        wait_until_converged([former, other])
+
+        self.assertRegex(other.cli("conflicts", "jobs"), r"undone .* #0=d\n")
+        self.assertEqual(other.call("LLEN", "jobs"), 3)
+        other.cli("conflicts", "resolve", "jobs", "--keep", "loser")
+        self.assertEqual(other.call("LRANGE", "jobs", 0, -1), [b"a", b"b", b"c", b"d"])
 
 
-def empty_disk(server):
-    server.cut_power()
-    shutil.rmtree(server.data, ignore_errors=True)
+class HandOverTest(ServerTest):
+    def test_any_member_finds_the_primary(self):
+        first, second = primary_first(*self.start_pair())
+        first.call("SET", "x", 1)
+        self.assertRegex(second.cli("hand-over", second.id), f"^OK primary {second.id}, epoch .* in sync .*{first.id}")
+        self.assertIs(wait_until_in_sync(first, second), second)
+        self.assertEqual(first.call("GET", "x"), b"1")
+        self.assertEqual(second.json("hand-over", second.id)["pair"]["primary"], second.id)
+        self.assertIn("MEMBER_UNKNOWN", failure_of(second, "hand-over", "D"))
+        first.stop()
+        self.assertIn("MEMBER_NOT_IN_SYNC", failure_of(second, "hand-over", first.id))
+
+    def test_a_stopped_primary_leaves_a_successor(self):
+        primary, replica = primary_first(*self.start_pair())
+        primary.stop()
+        self.assertEqual(replica.roles().primary, replica.id)
 
 
-class Site(contextlib.ExitStack):
-    """Two nodes and their witness on loopback, with their application and their operator."""
+class ShapeTest(ServerTest):
+    def assert_keeps_its_shape(self, node, shape):
+        self.assertNotEqual(node.start().process.wait(TIMEOUT_S), 0)
+        node.process = None
+        self.assertRegex(node.log().splitlines()[-1], f"belongs to a {shape}.*lamppost dump.*lamppost load")
 
-    def __init__(self, draw):
-        super().__init__()
-        self._draw = draw
-        self._nodes = [self.enter_context(RedisNode(node_id)) for node_id in "AB"]
-        self._witness = self.enter_context(Node("W", "--as-witness"))
-        self.enter_context(logs_after_failure(*self._nodes))
-        for node, peer in itertools.permutations(self._nodes):
-            node.options += ["--peers", peer.address, "--witness", self._witness.address]
-        self._heard = []  # The outputs of `health` since the latest disaster.
+    def test_a_pair_without_a_redis_port_never_speaks_of_redis(self):
+        nodes = self.enterContext(cluster("AB", "--pair", kind=NodeWithRoles))
+        primary, replica = primary_first(*nodes)
+        replica.cli("hand-over", replica.id)
+        self.assertIs(wait_until_in_sync(*nodes), replica)
+        texts = [primary.cli("health", "--wait", f"{TIMEOUT_S}s"), primary.cli("status", "--all")]
+        primary.stop()
+        replica.stop()
+        primary.start()
+        wait_for("the warning", lambda: "clients wait " in primary.log())
+        texts += [primary.cli("status"), primary.cli("-o", "json", "status"), primary.log(), *primary.metrics()]
+        self.assertEqual([text for text in texts if "redis" in text.lower()], [])
 
-    def open(self):
-        start(self._witness)
-        start(*self._nodes)
-        self._await_safety()
+    def test_a_single_node_becomes_a_pair_for_good_and_so_do_its_backups(self):
+        node = self.enterContext(Node("A"))
+        start(node)
+        node.cli("put", "x", 1)
+        node.stop()
+        node.options.append("--pair")
+        start(node)
+        backup = self.folder() / "backup"
+        node.cli("snapshot", "save", backup)
+        node.stop()
+        node.options.remove("--pair")
+        self.assert_keeps_its_shape(node, "pair")
+        restored = self.enterContext(Node("A"))
+        PROGRAMS.run("snapshot", "restore", backup, "--data-dir", restored.data, "--id", "A")
+        self.assert_keeps_its_shape(restored, "pair")
+        restored.options.append("--pair")
+        start(restored)
+        restored.cli("get", "x")
 
-    def survive(self, disaster):
-        """Returns a line on the outcome."""
-        primary = wait_until_in_sync(*self._nodes)
-        (replica,) = set(self._nodes) - {primary}
-        acknowledged = self._work(disaster.moment, primary, replica)
-        fates = {self._witness: disaster.witness, primary: disaster.primary, replica: disaster.replica}
-        self._strike(fates)
-        commands = self._operate(is_node_gone=DEAD in (disaster.primary, disaster.replica))
-        is_complete = wait_for("the data", self._read) == acknowledged
-        self._ask_health()
-        self._bring_back(fates)
-        self._await_safety()
-        if not is_complete:
-            comforts = [text for text in self._heard if "nothing is lost" in text]
-            assert not comforts, f"acknowledged writes are lost, but health has said: {comforts[0]}"
-            assert commands or disaster.may_go_unnoticed(), "the pair has gone on without acknowledged writes"
-        return f"{', '.join(commands) or 'no command'}; {'all writes are there' if is_complete else 'writes are lost'}"
+    def test_the_data_of_a_cluster_reaches_a_pair_only_by_dump_and_load(self):
+        a, _ = self.enterContext(cluster("AB"))
+        a.cli("put", "x", 1, "--replicas", 2)
+        folder = self.folder()
+        a.cli("dump", folder / "dump")
+        a.cli("snapshot", "save", folder / "backup")
+        a.stop()
+        a.options.append("--pair")
+        self.assert_keeps_its_shape(a, "cluster")
+        restored = self.enterContext(Node("A", "--pair"))
+        PROGRAMS.run("snapshot", "restore", folder / "backup", "--data-dir", restored.data, "--id", "A")
+        self.assert_keeps_its_shape(restored, "cluster")
+        pair = self.start_node()
+        pair.cli("load", folder / "dump")
+        self.assertEqual(pair.call("GET", "x"), b"1")
 
-    # The application.
+    def test_a_new_node_that_lacks_the_option_takes_no_write(self):
+        a = self.start_node()
+        b = self.launch(Node("B", "--peers", a.address))
+        wait_for("B to be rejected",
+                 lambda: b.post(API + "KvService/Status").get("state") == "NODE_STATE_NOT_A_MEMBER")
+        self.assertIn("the peer belongs to a pair, but this node to a cluster", b.cli("status"))
+        self.assertEqual(b.post(API + "KvService/Put", key="lock", value={"text": "B"})["code"], "unavailable")
+        self.assertRegex(failure_of(a, "member", "add", b.address), "restart it with --pair")
+        b.stop()
+        b.options.append("--pair")
+        b.start()
+        a.cli("member", "add", b.address)
+        wait_for("B to be in sync", lambda: a.roles().in_sync == {"A", "B"})
 
-    def _work(self, moment, primary, replica):
-        """Returns the data after the last acknowledged write."""
-        if moment != IN_SYNC:
-            replica.kill()
-            wait_for("the primary to serve alone", lambda: primary.pair_status()["witness"].get("vouches"))
-        with Connection(primary.redis_port) as client:
-            for number in range(LARGE_KEYS if moment == SOURCE else 0):
-                assert client.call("SET", f"large:{number}", os.urandom(LARGE_VALUE_BYTES)) == "OK"
-            assert client.call("SET", "last", os.urandom(16)) == "OK"
-            data = client.pipeline("GET last", "DBSIZE")
-        if moment == SOURCE:
-            empty_disk(replica)
-            replica.start()
-            wait_for("the copy to begin", lambda: "keys" in replica.post("lamppost.kv.v1.KvService/Status"))
-        return data
-
-    def _read(self):
-        """Returns nothing unless a node serves."""
-        with Connection(self._any_running_node().redis_port) as client:
-            data = client.pipeline("GET last", "DBSIZE")
-        return None if any(map(is_refusal, data)) else data
-
-    # The hosts.
-
-    def _strike(self, fates):
-        """All hosts fail at the same moment. The witness is back before the nodes."""
-        victims = [server for server, fate in fates.items() if fate != SPARED]
-        for server in filter(is_running, victims):
-            server.freeze()
-        for server in victims:
-            if fates[server] in (EMPTIED, DEAD):
-                empty_disk(server)
-            else:
-                self._draw.choice([server.kill, server.cut_power])()
-        for server, fate in fates.items():
-            if fate not in (DEAD, AWAY) and not is_running(server):
-                server.start()
-                wait_for(f"{server.id} to answer", lambda server=server: server.post("lamppost.kv.v1.KvService/Status"))
-                if server is self._witness:
-                    server.wait_until_ready()
-        self._heard.clear()
-
-    def _bring_back(self, fates):
-        for server in fates:
-            if not is_running(server):
-                server.start()
-
-    # The operator.
-
-    def _any_running_node(self):
-        return self._draw.choice(list(filter(is_running, self._nodes)))
-
-    def _ask_health(self, node=None):
-        result = subprocess.run([PROGRAMS.cli, "--node", (node or self._any_running_node()).address, "health"],
-                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-        self._heard.append(result.stdout)
-        return result
-
-    def _operate(self, is_node_gone):
-        """Returns the commands that it has run, once `health` says that the pair serves."""
-        commands = []
-        patience_ends_s = time.monotonic() + self._draw.choice([0, 6])
-
-        def is_served():
-            node = self._any_running_node()
-            said = self._ask_health(node).stdout
-            command = re.search(r"(Only if it is gone for good, run )?'(lamppost hand-over [^']+)'", said)
-            if command and (is_node_gone or not command[1]) and time.monotonic() >= patience_ends_s:
-                failure = self._type(node, command[2])
-                # The pair may have found its way since the verdict.
-                assert not failure or command[2] not in self._ask_health(node).stdout, f"{said}{failure}"
-                commands.extend([] if failure else [f"{command[2]} at {node.id}"])
-            # A verdict can be out of date for as long as a dead node is not missed.
-            return said.startswith("Served") and node.pair_status().get("primary") and self._is_settled()
-
-        try:
-            wait_for("the pair to serve", is_served, 2 * TIMEOUT_S)
-        except AssertionError as failure:
-            failure.add_note(f"the last verdict: {self._heard[-1]}")
-            raise
-        return commands
-
-    def _is_settled(self):
-        """Whether the running nodes are exactly the in-sync set of a primary that may serve."""
-        nodes = list(filter(is_running, self._nodes))
-        statuses = [node.pair_status() for node in nodes]
-        has_claim = any(map(statuses[0].get("witness", {}).get, ["vouches", "forced"]))
-        return (len(nodes) == 2 or has_claim) and all(
-            status.get("primary") and status.get("inSync") == [node.id for node in nodes] for status in statuses)
-
-    @staticmethod
-    def _type(node, command):
-        """Runs the command in a terminal at the node's host, and answers its question. Returns its error, if any."""
-        words = shlex.split(command)
-        keyboard, terminal = os.openpty()
-        with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
-            keys.write(words[-1].encode() + b"\n")
-            result = subprocess.run([PROGRAMS.cli, *words[1:]], stdin=stdin, capture_output=True, text=True, check=False,
-                                    env={**os.environ, "LAMPPOST_NODE": node.address})
-        # On a slow machine, the node can take longer to serve than the command waits.
-        is_forced = result.returncode == 0 or "is not the primary yet" in result.stderr
-        return None if is_forced else f"{command} exits with {result.returncode}: {result.stderr}"
-
-    def _await_safety(self):
-        for node in self._nodes:
-            wait_for(f"{node.id} to call the pair safe", lambda node=node: self._ask_health(node).returncode == SAFE)
+    def test_a_cluster_has_no_lists_sorted_sets_or_streams(self):
+        (node,) = self.enterContext(cluster("A"))
+        for kind, element in ("list", "a"), ("sorted set", ["a", "1"]), ("stream", ["1-1", "f", "v"]):
+            with self.assertRaisesRegex(AssertionError, f"SHAPE_MISMATCH.*cannot load a {kind}.*--pair"):
+                node.cli("load", "-", stdin=json.dumps({"key": "k", "type": kind, "elements": [element]}))
+        self.assertIn("SHAPE_MISMATCH", failure_of(node, "hand-over", "A"))
 
 
-def run(disasters, draw):
-    with Site(draw) as site:
-        site.open()
-        for number, disaster in enumerate(disasters, 1):
-            print(f"round {number}: {disaster}", flush=True)
-            print(f"  {site.survive(disaster)}", flush=True)
+class ThirdNodeTest(ServerTest):
+    REFUSAL = "a pair has only two nodes"
+
+    def assert_start_is_refused(self, node):
+        node.start()
+        self.assertNotEqual(node.process.wait(TIMEOUT_S), 0)
+        node.process = None
+        self.assertRegex(node.log().splitlines()[-1], self.REFUSAL)
+
+    def test_a_new_node_with_two_other_peers_does_not_start(self):
+        for own_entries in 0, 1:
+            node = self.enterContext(RedisNode("A"))
+            node.options += ["--peers", ",".join([node.address] * own_entries + ["127.0.0.1:1", "127.0.0.1:2"])]
+            self.assert_start_is_refused(node)
+            self.assertFalse(node.data.exists())
+
+    def test_a_node_of_a_pair_does_not_restart_with_a_third_peer(self):
+        primary, replica = primary_first(*self.start_pair())
+        replica.stop()
+        peers = replica.options[-1]
+        replica.options[-1] += ",127.0.0.1:1"
+        self.assert_start_is_refused(replica)
+        self.assertEqual(primary.call("SET", "x", 1), "OK")
+        replica.options[-1] = peers
+        start(replica)
+        wait_until_in_sync(primary, replica)
+
+    def test_a_third_node_joins_only_in_the_place_of_a_member(self):
+        a, b = self.start_pair()
+        a.call("SET", "x", 1)
+        c = self.launch(RedisNode("C", "--peers", a.address))
+        wait_for("C to be rejected", lambda: c.json("status")["state"] == "NODE_STATE_NOT_A_MEMBER")
+        self.assertRegex(failure_of(a, "member", "add", c.address), self.REFUSAL)
+        self.assertEqual([each["node_id"] for each in a.json("member", "list")["members"]], ["A", "B"])
+        b.stop()
+        a.cli("member", "remove", "B", "--yes", "--force")
+        a.cli("member", "add", c.address)
+        wait_until_in_sync(a, c)
+        a.stop()
+        self.assertEqual(c.call("GET", "x"), b"1")
+        start(a)  # Its --peers still list B.
+        wait_until_in_sync(a, c)
+
+    def test_a_peer_that_has_never_answered_leaves_no_room_for_a_member(self):
+        a = self.launch(RedisNode("A", "--peers", "127.0.0.1:1"))
+        c = self.launch(RedisNode("C", "--peers", a.address))
+        wait_for("both to listen", lambda: a.pair_status() and c.pair_status())
+        for address in c.address, "127.0.0.1:2":
+            self.assertRegex(failure_of(a, "member", "add", address), self.REFUSAL)
+
+    def test_a_single_node_gets_its_peer_with_member_add(self):
+        a = self.start_node()
+        a.call("SET", "x", 1)
+        b = self.launch(RedisNode("B", "--peers", a.address))
+        wait_for("B to listen", b.pair_status)
+        a.cli("member", "add", b.address)
+        wait_until_in_sync(a, b)
+        self.assertEqual(b.own_value("x"), "1")
 
 
-class OperatorTest(unittest.TestCase):
-    def test_each_force_that_health_names_works(self):
-        run([Disaster(IN_SYNC, SPARED, EMPTIED, DEAD), Disaster(IN_SYNC, SPARED, EMPTIED, EMPTIED),
-             Disaster(SOURCE, DEAD, SPARED, SPARED), Disaster(ALONE, EMPTIED, SPARED, AWAY),
-             Disaster(IN_SYNC, EMPTIED, DEAD, SPARED), Disaster(IN_SYNC, EMPTIED, EMPTIED, SPARED)], random.Random(1))
+class HeartbeatTest(ServerTest):
+    def assert_epoch_lasts(self, nodes, disturb):
+        roles = wait_until_in_sync(*nodes).roles()
+        disturb()
+        time.sleep(3)  # Longer than the timeout.
+        self.assertEqual([node.roles() for node in nodes], [roles, roles])
 
+    def test_a_slow_link_changes_nothing(self):
+        nodes = a, _ = self.start_pair()
+        self.assert_epoch_lasts(nodes, lambda: [a.cli("fault", "delay", *ends, "300ms") for ends in ("AB", "BA")])
 
-def main():
-    parser = argparse.ArgumentParser("./run chaos --witness", description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seed", type=int, default=1, help="Draw the disasters with this seed")
-    parser.add_argument("--seconds", type=int, default=60, help="Begin new rounds for this many seconds")
-    options = parser.parse_args()
-    end_s = time.monotonic() + options.seconds
-    run(itertools.takewhile(lambda _: time.monotonic() < end_s, draw_disasters(random.Random(options.seed))),
-        random.Random(options.seed))
-    print("passed")
+    def test_a_silent_connection_is_replaced(self):
+        nodes = a, b = [self.enterContext(RedisNode(node_id)) for node_id in "AB"]
+        wires = [Wire(), Wire()]
+        proxy = self.enterContext(Proxy([b.port], wires))
+        a.options += ["--peers", f"127.0.0.1:{proxy.port}"]
+        b.options += ["--peers", a.address]
+        start(b, a)
 
+        def silence_open_connections():
+            wires[0].delay_s = wires[1].delay_s = 3600
+            wires[:] = Wire(), Wire()
 
-if __name__ == "__main__":
-    main()
+        self.assert_epoch_lasts(nodes, silence_open_connections)
+
+    def test_a_heartbeat_is_checked_and_is_no_event(self):
+        node = self.start_node("--clock", "logical")
+        heartbeat = {"clock": {"counter": 10**6, "nodeId": "B"}, "cluster": "lamppost", "fence": 1}
+        counters = {node.post(HEARTBEAT, **heartbeat)["clock"].get("counter", 0) for _ in range(5)}
+        self.assertEqual(len(counters), 1)
+        self.assertLess(int(counters.pop()), 10**6)
+        self.assertEqual(node.post(HEARTBEAT, **heartbeat, successor="a b")["code"], "invalid_argument")
+        (of_cluster,) = self.enterContext(cluster("A"))
+        self.assertEqual(of_cluster.post(HEARTBEAT, **heartbeat)["code"], "failed_precondition")
+
+    def test_with_tls_only_the_named_node_sends_heartbeats_and_only_admins_hand_over(self):
+        tls = self.folder() / "tls"
+        PROGRAMS.run("tls", "init", tls, "node/A=127.0.0.1", "node/B=127.0.0.1", "user/ops=admin",
+                     "user/app=read,write")
+        node = self.launch(RedisNode("A", "--tls-cert", tls / "node-A.crt", "--tls-key", tls / "node-A.key",
+                                     "--tls-ca", tls / "ca.crt", "--access-file", tls / "access"))
+
+        def code_of(caller, method, **request):
+            context = ssl.create_default_context(cafile=tls / "ca.crt")
+            context.load_cert_chain(tls / f"{caller}.crt", tls / f"{caller}.key")
+            connection = http.client.HTTPSConnection(node.address, timeout=TIMEOUT_S, context=context)
+            with contextlib.closing(connection):
+                connection.request("POST", "/" + method, json.dumps(request), {"content-type": "application/json"})
+                return json.load(connection.getresponse()).get("code", "ok")
+
+        wait_for("a primary", lambda: code_of("user-ops", HAND_OVER, nodeId="A") == "ok")
+        self.assertEqual(code_of("user-app", HAND_OVER, nodeId="A"), "permission_denied")
+        for caller, sender, code in [("node-B", "B", "ok"), ("node-B", "C", "permission_denied"),
+                                     ("user-ops", "B", "permission_denied")]:
+            self.assertEqual(code_of(caller, HEARTBEAT, clock={"nodeId": sender}, cluster="lamppost", fence=1), code)
