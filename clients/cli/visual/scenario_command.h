@@ -113,8 +113,8 @@ class ScenarioRunner {
   Context* const context_;
   std::vector<ScenarioNode> nodes_;
   std::vector<std::pair<size_t, kv::v1::LinkFault>> faults_;  // With the index of the sending node.
-  std::vector<std::string> keys_;                       // Keys to delete at the end.
-  client::ClientSession writes_session_;                // Covers all writes.
+  std::vector<std::string> keys_;                             // Keys to delete at the end.
+  client::ClientSession writes_session_;                      // Covers all writes.
   std::vector<diagram::Event> notes_;
   diagram::Event latest_read_;
   std::atomic<bool> stopped_{false};
