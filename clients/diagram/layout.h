@@ -40,15 +40,16 @@ struct DrawOptions {
   std::string title;     // May be empty.
   std::string subtitle;  // May be empty.
   Quiet quiet = Quiet::kHidden;
-  // Draws only messages, writes and conflicts with matching keys. Starts, stops, crashes and gaps are always
-  // drawn.
+  // Draws only messages, writes and conflicts with matching keys. Starts, stops, crashes, gaps, and notes
+  // without keys are always drawn.
   KeyFilter keys;
   size_t events_max = 2'000;  // Draws only the first ones, and states how many are omitted.
   std::optional<Window> window;
   double width = 820;  // Exceeded only if there are too many lanes for it.
 };
 
-// The visible part of a history. Except for notes, it has the order of the history.
+// The visible part of a history. Except for notes, it has the order of the history; at a pair, that of
+// SortByTime.
 struct View {
   std::vector<size_t> points;     // Indices into History::points, one for each row.
   std::vector<size_t> arrows;     // Indices into History::arrows: those with a visible end.
@@ -58,6 +59,14 @@ struct View {
   size_t later_left_out = 0;      // Events after the window, or beyond events_max.
 };
 
+bool IsOfPair(const History& history);
+
+// Sorts indices into History::points by the wall clocks, but never puts an event before one of its causes.
+//
+// Timeouts drive a fail-over, and move no counter. So by the counters, a primary could seem to step down
+// before its replica has taken over, although it did so seconds later.
+void SortByTime(const History& history, std::vector<size_t>* points);
+
 // Selects the visible events. The filters keep or hide both ends of a message together. A moving window
 // reaches the sending of a message before its receipt, even if the wall clocks of the nodes disagree.
 View Choose(const History& history, const DrawOptions& options);
@@ -65,6 +74,12 @@ View Choose(const History& history, const DrawOptions& options);
 // Returns whether the event or one of its marks has a key that matches the filter.
 bool IsAbout(const Point& point, const KeyFilter& filter);
 bool IsAbout(const Event& event, const KeyFilter& filter);
+
+// Whether the event concerns its node as a whole, so that every filter of keys keeps it.
+bool IsAboutNode(const Event& event);
+
+// Whether the label of the event stands out: a write, or a change of the primary.
+bool IsBold(const Event& event);
 
 // Returns whether the event is quiet and has not revealed a conflict.
 bool IsQuiet(const Point& point);
