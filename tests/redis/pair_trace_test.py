@@ -256,7 +256,7 @@ class PairTraceTest(ServerTest):
             self.of_a.wait_for(kind, keys=["visits"], peer="B", writeCounter=write["counter"])
 
     def test_a_fault_cannot_begin_at_the_witness(self):
-        self.a.cli("fault", "cut", "witness", "A", "--one-way", exit_codes=[2, 3])
+        self.a.cli("fault", "cut", "witness", "A", "--one-way", exit_codes=[3])
         self.assertEqual(self.a.cli("fault", "list"), "no faults\n")
 
 
