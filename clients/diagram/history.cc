@@ -187,9 +187,12 @@ void Builder::MatchMessages() {
     for (const size_t point : lane) {
       const Event& event = points_[point].event;
       if (event.kind != Event::Kind::kReceive) continue;
-      const size_t copy = copies[event.message]++;
       const auto send = sends.find(event.message);
-      const size_t from = send == sends.end() ? Arrow::kNowhere : send->second;
+      // A refusal is no event, so it carries the counter of the node's previous event, which may be a send.
+      const bool is_refusal =
+          send != sends.end() && !event.error.empty() && points_[send->second].event.error != event.error;
+      const size_t copy = is_refusal ? 0 : copies[event.message]++;
+      const size_t from = send == sends.end() || is_refusal ? Arrow::kNowhere : send->second;
       Arrow::Status status = copy == 0 ? Arrow::Status::kArrived : Arrow::Status::kArrivedAsCopy;
       if (from == Arrow::kNowhere) status = Arrow::Status::kFromOutside;
       arrow_to_[point] = history_.arrows.size();
@@ -385,12 +388,12 @@ bool IsReceipt(const Event& event) {
   return event.kind == Event::Kind::kReceive || event.kind == Event::Kind::kRequest || event.client_counter;
 }
 
-// The end of a request id suffices to recognise a retry.
+// Shows both ends of a long id. Some ids begin with a time, and others end with the mark of a node.
 std::string IdOf(const Event& event) {
-  constexpr size_t kShownMax = 6;
-  const std::string& id = event.request_id;
-  if (id.empty()) return "";
-  return Printable(id.size() > kShownMax ? ", id …" + id.substr(id.size() - kShownMax) : ", id " + id);
+  constexpr size_t kWholeBytesMax = 20, kEndBytes = 4;
+  std::string id = event.request_id;
+  if (id.size() > kWholeBytesMax) id.replace(kEndBytes, id.size() - 2 * kEndBytes, "…");
+  return id.empty() ? "" : ", id " + Printable(id);
 }
 
 const char* RoleOf(const Event& event) {

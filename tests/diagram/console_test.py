@@ -115,13 +115,13 @@ class WitnessTest(unittest.TestCase):
 
     def assert_failover_is_drawn(self, reader):
         self.assert_rows(reader, "A", r"\(primary\) receives IncrementRequest scenario/visits from B",
-                         "scenario/visits = 1", "holds its answer until B confirms", "asks the witness",
+                         "scenario/visits = 1", "waits until B confirms", "asks the witness",
                          r"\d: is no longer the primary", r"\d: sends the error NO_PRIMARY .* to a client")
         self.assert_rows(reader, "B", r"\d: passes a client's IncrementRequest scenario/visits on to A",
                          "receives push scenario/visits from A", "asks the witness", "the witness agrees",
-                         r"\(primary\) becomes the primary", "repeats the first result, scenario/visits = 1",
+                         r"\(primary\) becomes the primary", "its result was scenario/visits = 1",
                          r"\(primary\) sends IncrementResponse scenario/visits to a client")
-        self.assertRegex(reader.sees("#drawings svg"), "Hybrid clock")
+        self.assertRegex(reader.sees("#drawings svg"), "hybrid clock")
         self.assertNotIn("not time", reader.sees("#drawings svg"))
         reader.sees(".tint-0 > .band")
         reader.sees(".tint-1 > .band")
@@ -157,7 +157,7 @@ class WitnessTest(unittest.TestCase):
         self.assert_rows(reader, "A", "x = lost", "undoes its unacknowledged writes of x")
         b.cli("health", "--wait", "60s")
         a.cli("put", "x", "kept")
-        self.assert_rows(reader, "B", "holds its answer until A confirms x = kept", "A has confirmed x = kept")
+        self.assert_rows(reader, "B", "waits until A confirms x = kept", "A has confirmed x = kept")
 
     def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
         a, b, witness, reader = self.open()

@@ -233,14 +233,14 @@ class PairTraceTest(ServerTest):
         ahead = int(self.b.post(KV + "Status")["clock"].get("counter", 0)) + 1000
         self.b.post(KV + "Put", key="x", value={"text": "1"}, clock={"counter": ahead})
         self.of_b.wait_for("PASS_UNCHANGED", detail="PutRequest", keys=["x"], peer="A")
-        self.assertNotIn("peer", self.of_a.wait_for("REQUEST", keys=["x"]))
+        self.assertNotIn("peer", self.of_a.wait_for("REQUEST", detail="PutRequest (via B)", keys=["x"]))
         self.of_b.wait_for("PEER_RESPONSE", keys=["x"], peer="A")
         self.assert_each_receive_has_its_send()
 
     def test_a_replica_without_a_link_refuses_a_call(self):
         self.a.kill()
         wait_for("a refusal", lambda: reason_of(self.b.post(KV + "Increment", key="x")) == "NO_PRIMARY")
-        self.of_b.wait_for("REFUSAL", error="NO_PRIMARY")
+        self.of_b.wait_for("REFUSAL", error="NO_PRIMARY", keys=["x"])
 
     def test_a_read_that_never_leaves_a_deposed_primary_has_only_its_error(self):
         self.cut(self.a, "witness")

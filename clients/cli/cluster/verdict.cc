@@ -51,21 +51,18 @@ int PortOf(const std::string& address) {
 // Suppose that the port of C has always been closed. Its peer A then knows C only as an address that never
 // answers, and rejects C's messages as those of a stranger. Returns A's entry for that address, or null.
 //
-// An address is not C's if C lists it as a peer, too, unless it has C's port: a node may list itself.
+// An entry with another port belongs to a member that has never started. Among several entries, one that C
+// lists as a peer comes last, although a node may list itself.
 const kv::v1::PeerStatus* FindUnidentifiedEntry(const NodeStatus& c, const kv::v1::StatusResponse& a) {
   const auto& peers_of_c = c.result.response.peers();
   const bool is_stranger = absl::c_any_of(peers_of_c, [&](const kv::v1::PeerStatus& peer) {
     return peer.node_id() == a.node_id() && peer.refusal() == kv::v1::SYNC_REFUSAL_UNKNOWN_MEMBER;
   });
   const kv::v1::PeerStatus* best = nullptr;
-  int best_score = 0;
   for (const kv::v1::PeerStatus& entry : a.peers()) {
-    if (!is_stranger || !entry.node_id().empty()) continue;
-    const bool is_listed = std::ranges::count(peers_of_c, entry.address(), &kv::v1::PeerStatus::address) > 0;
-    const int score = (is_listed ? 0 : 2) + (PortOf(entry.address()) == PortOf(c.address) ? 1 : 0);
-    if (score <= best_score) continue;
+    if (!is_stranger || !entry.node_id().empty() || PortOf(entry.address()) != PortOf(c.address)) continue;
+    if (std::ranges::count(peers_of_c, entry.address(), &kv::v1::PeerStatus::address) == 0) return &entry;
     best = &entry;
-    best_score = score;
   }
   return best;
 }
@@ -453,8 +450,9 @@ class FindingSearch {
       Add(section::kClosedPort,
           {absl::StrCat(Enumerate(peers), " cannot reach ", node, " at port ",
                         PortOf(tried.empty() ? cluster_.AddressOf(node) : tried)),
-           absl::StrCat("Open that port in the firewall of the host of ", node, ", and check that ",
-                        tried.empty() ? "its peers have" : tried + " is", " its address.")});
+           absl::StrCat("If that lasts, open the port in the firewall of the host of ", node,
+                        ", and check that ", tried.empty() ? "its peers have" : tried + " is",
+                        " its address.")});
     }
   }
 

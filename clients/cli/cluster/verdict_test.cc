@@ -86,7 +86,7 @@ TEST_F(VerdictTest, TellsAClosedPortFromANewNodeBesideAMemberThatHasNeverStarted
         .text;
   };
   EXPECT_EQ(first_finding("outside:1", true), "A cannot reach C at port 1");
-  EXPECT_EQ(first_finding("outside:2", false), "A cannot reach C at port 2");
+  EXPECT_EQ(first_finding("outside:2", false), "C is not a member");
   EXPECT_EQ(first_finding("outside:2", true), "C is not a member");
 }
 

@@ -38,10 +38,11 @@ PairNote NoteOnRoles(const kv::v1::TraceEvent& traced, const std::optional<std::
   return {"pair", primary.empty() ? "has no primary" : "is the replica of " + primary};
 }
 
+// The answer is an event of its own. A primary that is cut off may never send it.
 std::string WordsOfReplay(const kv::v1::TraceEvent& traced) {
-  std::string words = "knows the request id, and repeats the first result";
+  std::string words = "knows the request id, and does not run the call again";
   const std::string& result = traced.error().empty() ? traced.detail() : traced.error();
-  if (!result.empty()) absl::StrAppend(&words, ", ", result);
+  if (!result.empty()) absl::StrAppend(&words, "; its result was ", result);
   if (traced.write_counter() == 0) return words;
   return absl::StrCat(words, ", which ", traced.peer(), " wrote at ",
                       diagram::CounterText(traced.write_counter()));
@@ -59,13 +60,13 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced,
           "pass", absl::StrCat("passes a client's ", detail, " on to ", peer, ", with the client's counter")};
     case kv::v1::TRACE_EVENT_KIND_REFUSAL:
       return PairNote{"refusal",
-                      absl::StrCat("refuses a call ", peer.empty() ? "of a client" : "from " + peer, " with ",
+                      absl::StrCat("refuses a call ", peer.empty() ? "of a client" : "from " + peer,
+                                   traced.keys().empty() ? "" : " for " + diagram::KeysOf(event), " with ",
                                    traced.error())};
     case kv::v1::TRACE_EVENT_KIND_WAIT:
-      return PairNote{"wait", absl::StrCat("holds its answer until ", peer, " confirms ", detail)};
+      return PairNote{"wait", absl::StrCat("waits until ", peer, " confirms ", detail)};
     case kv::v1::TRACE_EVENT_KIND_CONFIRMATION:
-      return PairNote{diagram::kConfirmation,
-                      absl::StrCat("may answer, because ", peer, " has confirmed ", detail)};
+      return PairNote{diagram::kConfirmation, absl::StrCat("learns that ", peer, " has confirmed ", detail)};
     case kv::v1::TRACE_EVENT_KIND_CLAIM:
       return PairNote{"claim", "asks the witness for the right to serve alone"};
     case kv::v1::TRACE_EVENT_KIND_CLAIM_GRANTED:

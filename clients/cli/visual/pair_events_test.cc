@@ -43,7 +43,7 @@ class PairEventsTest : public ::testing::Test {
 };
 
 TEST_F(PairEventsTest, ACallThatIsPassedOnIsTwoMessages) {
-  const std::string call = " keys: 'x' request_id: '0123456789' detail: ";
+  const std::string call = " keys: 'x' request_id: '0123456789abcdef@node-6bb5d237' detail: ";
   Report('B', "A", "PASS_ON", 8, "peer: 'A' sent_counter: 7 previous_counter: 2" + call + "'PutRequest'");
   Report('A', "A", "REQUEST", 9, "peer: 'B' sent_counter: 8" + call + "'PutRequest'");
   Report('A', "A", "RESPONSE", 10, "peer: 'B'" + call + "'PutResponse'");
@@ -51,7 +51,7 @@ TEST_F(PairEventsTest, ACallThatIsPassedOnIsTwoMessages) {
   Report('B', "A", "RESPONSE", 12, call + "'PutResponse'");
   EXPECT_THAT(
       Rows(),
-      ElementsAre("B 8: passes a client's PutRequest x on to A, id …456789",
+      ElementsAre("B 8: passes a client's PutRequest x on to A, id 0123…d237",
                   "A 9: (primary) receives PutRequest x from B", "A 10: (primary) sends PutResponse x to B",
                   "B 11: receives PutResponse x from A", "B 12: sends PutResponse x to a client"));
   const diagram::History history = Stored();
@@ -59,6 +59,17 @@ TEST_F(PairEventsTest, ACallThatIsPassedOnIsTwoMessages) {
   ASSERT_THAT(history.arrows, SizeIs(2));
   for (const Arrow& arrow : history.arrows) EXPECT_EQ(arrow.status, Arrow::Status::kArrived);
   EXPECT_EQ(diagram::RuleOf(history.points[0].event), "max(2, 7) + 1");
+}
+
+TEST_F(PairEventsTest, ARefusalIsNoCopyOfTheSendWithItsCounter) {
+  Report('A', "A", "RESPONSE", 3, "peer: 'B' error: 'KEY_EMPTY'");
+  Report('A', "A", "REFUSAL", 3, "peer: 'B' error: 'ROLE_MISSING'");
+  Report('B', "A", "PEER_RESPONSE", 4, "peer: 'A' sent_counter: 3 error: 'KEY_EMPTY'");
+  Report('B', "A", "PEER_RESPONSE", 5, "peer: 'A' sent_counter: 3 error: 'ROLE_MISSING'");
+  const diagram::History history = Stored();
+  ASSERT_THAT(history.arrows, SizeIs(2));
+  EXPECT_EQ(history.arrows[0].status, Arrow::Status::kArrived);
+  EXPECT_EQ(history.arrows[1].status, Arrow::Status::kFromOutside);
 }
 
 TEST_F(PairEventsTest, AFilterOfKeysKeepsTheStepsOfAFailover) {
@@ -87,14 +98,14 @@ TEST_F(PairEventsTest, AConfirmationFollowsItsReceiptEvenIfTheWallClocksDiffer) 
   Report('A', "A", "SEND", 1, "peer: 'B' keys: 'x' at { seconds: 1 }");
   Report('B', "A", "RECEIVE", 2, "peer: 'A' sent_counter: 1 keys: 'x' at { seconds: 9 }");
   Report('A', "A", "CONFIRMATION", 2, "peer: 'B' keys: 'x' detail: 'x = 1' at { seconds: 2 }");
-  EXPECT_EQ(Rows().back(), "A 2: (primary) may answer, because B has confirmed x = 1");
+  EXPECT_EQ(Rows().back(), "A 2: (primary) learns that B has confirmed x = 1");
 }
 
 TEST_F(PairEventsTest, TheAxisExplainsOnlyAHybridClock) {
   Report('A', "A", "PAIR", 1);
   EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Time, with Lamport counters"));
   Report('A', "A", "WRITE", 1'800'000'000'000'000, "keys: 'x'");
-  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Hybrid clock: a Lamport counter"));
+  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("hybrid clock, a Lamport counter"));
 }
 
 TEST_F(PairEventsTest, ABandMarksAPrimaryWhoseEventsPrecedeTheWindow) {

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
@@ -100,6 +101,7 @@ v1::TraceEvent EventOfStepAtPair(const CallEvent& step) {
   const CallLabel& label = *step.label;
   const bool is_request = step.kind == CallEvent::Kind::kRequest;
   if (!is_request || label.peer_counter) event.set_peer(label.peer);
+  if (event.peer() != label.peer) event.set_detail(absl::StrCat(event.detail(), " (via ", label.peer, ")"));
   if (is_request && label.peer_counter) event.set_sent_counter(*label.peer_counter);
   for (const std::string& key : label.keys) event.add_keys(key);
   event.set_request_id(label.request_id);

@@ -180,10 +180,14 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
         are_responses_events_ ? call_context_->Tick(nullptr, label_, status) : call_context_->Read();
     Finish(call_context_->Failure(context_, status, counter));
   }
-  // Ends the call with the error of Open.
-  void Refuse(const absl::Status& error) {
+  // Ends the call with the error of Open. A trace needs the request to tie a refused attempt to its retry.
+  // NO_PRIMARY implies that the client is authenticated.
+  void Refuse(const absl::Status& error, const Bytes* request = nullptr) {
+    const bool is_attempt = request != nullptr && ErrorReason(error) == reasons::kNoPrimary;
     const uint64_t counter = call_context_->Note(
-        {.kind = CallEvent::Kind::kRefusal, .label = call_context_->LabelOf(*context_), .error = error});
+        {.kind = CallEvent::Kind::kRefusal,
+         .label = is_attempt ? LabelOfRequest(*request) : call_context_->LabelOf(*context_),
+         .error = error});
     Finish(call_context_->Failure(context_, error, counter));
   }
 
@@ -248,7 +252,7 @@ class Proxy::UnaryCall : public Call {
 
   grpc::ServerUnaryReactor* Begin(const Bytes& in) {
     const absl::Status status = Open();
-    status.ok() ? Send(in) : Refuse(status);
+    status.ok() ? Send(in) : Refuse(status, &in);
     return reactor_;
   }
 
