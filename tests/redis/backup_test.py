@@ -46,6 +46,7 @@ class SnapshotTest(ServerTest):
     def saved_jobs(self, node, *options):
         snapshot = self.folder() / "snapshot"
         node.cli("snapshot", "save", snapshot, *options)
+        self.assertEqual(snapshot.stat().st_mode & 0o777, 0o600)
         return self.jobs_in(snapshot)
 
     def assert_refused(self, node, why="it has unconfirmed writes"):

@@ -51,7 +51,7 @@ class LostStoreTest(ServerTest):
         summary = b.json("rescue", self.store, file, exit_codes=[NOT_MERGED])
         self.assertEqual(contents(client), before)
         sides = {each["key"]: (each["store"], each["nodes"]) for each in summary["values"]}
-        self.assertEqual(list(sides), ["account", "new", "paid", "ready", "running"])
+        self.assertEqual(list(sides), ["account", "paid", "ready", "running", "new"])
         self.assertEqual([side["value"] for side in sides["paid"]], ["1100", "101"])
         self.assertEqual([side["elements"] for side in sides["running"]], [["0", "1"], ["0"]])
         self.assertEqual([each["key"] for each in summary["deletions"]], ["deleted"])
@@ -66,8 +66,25 @@ class LostStoreTest(ServerTest):
         self.assertEqual(result.returncode, NOT_MERGED, result.stderr)
         self.assertRegex(result.stdout, '(?s)nothing was changed.*paid\n +store: "1100"\n +nodes: "101".*overwrites')
         self.assertEqual([path.read_text() for path in folder.glob("rescued-*.jsonl")], [file.read_text()])
-        b.cli("load", "-", stdin=lines[1] + "\n")
+        b.cli("load", "-", stdin=lines[-1] + "\n")
         self.assertEqual(contents(client), {**before, b"new": b"1"})
+
+    def test_replica_has_the_merged_writes_when_it_takes_over(self):
+        a, b = self.a, self.b
+        a.call("SET", "ids", 10)
+        b.stop()
+        wait_until_in_sync(a)
+        self.connect(a).pipeline("INCRBY ids 100", "SET rescued yes")
+        self.lose_store_of_a()
+        wait_until_protected(a, b)
+        self.assertEqual(b.json("rescue", self.store)["outcome"], "merged")
+        self.assertEqual(a.json("rescue", self.store)["outcome"], "nothing_lacking")
+        self.assertIn("A lacks the writes of a rescue", b.log())
+        self.assertEqual(b.call("INCR", "ids"), 111)
+        wait_until_protected(a, b)
+        b.cut_power()
+        wait_until_in_sync(a)
+        self.assertEqual(a.call("MGET", "ids", "rescued"), [b"111", b"yes"])
 
     def test_without_writes_of_clients_it_merges_exactly_although_the_nodes_have_cleaned_up(self):
         a, b = self.a, self.b

@@ -68,7 +68,8 @@ absl::Status DiskGuard::CheckRoomFor(uint64_t bytes) {
     if (!disk || disk->free_bytes >= needed_bytes + bytes) return absl::OkStatus();
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
                      absl::StrCat("the backup does not fit: ", node, " needs ", RoundedByteSize(needed_bytes),
-                                  " of free space on the same disk; make room there, or use another disk"));
+                                  " to stay free on the same disk, and ", RoundedByteSize(disk->free_bytes),
+                                  " are left; make room there, or use another disk"));
   };
   absl::Status status;
   for (const auto& [node_id, needed_bytes] : needed_bytes_)

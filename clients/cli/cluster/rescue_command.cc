@@ -2,6 +2,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <random>
@@ -254,7 +255,10 @@ class RescueAtNode {
     if (plan.keys.empty()) return Print();
     if (plan.is_too_late) return Save(plan.keys);
     std::optional<Failure> failure = Merge(plan);
-    if (!failure) return Print();
+    if (!failure) {
+      AwaitPeers(plan.version_vector);
+      return Print();
+    }
     const std::string reason = ErrorReason(failure->status);
     if (reason == reasons::kRescueTooLate) return Save(plan.keys);
     if (reason == reasons::kNotPrimary && at_replica_ == AtReplica::kRedirect && RedirectToPeer())
@@ -340,6 +344,28 @@ class RescueAtNode {
     return failure;
   }
 
+  // The merged writes are on one disk until the peers have fetched them. Waits only for peers that answer.
+  void AwaitPeers(const kv::VersionVector& merged) {
+    constexpr absl::Duration kWaitMax = absl::Minutes(1);
+    const auto is_behind = [&](const kv::v1::PeerStatus& peer) {
+      kv::VersionVector held;
+      for (const auto& entry : peer.version_vector())
+        held.Raise(lamppost::FromProto(entry.origin()), entry.counter());
+      return peer.health() != kv::v1::HEALTH_UNREACHABLE && !merged.IsCoveredBy(held);
+    };
+    const auto client = context_->MakeClient();
+    for (const absl::Time end = absl::Now() + kWaitMax; absl::Now() < end;
+         absl::SleepFor(absl::Milliseconds(100))) {
+      const auto answer = client->Status({.timeout_ms = kDefaultTimeoutMs});
+      if (!answer.ok()) break;
+      if (std::ranges::none_of(answer.response.peers(), is_behind)) return;
+    }
+    *context_->io().err
+        << "warning: only " << node_.node_id
+        << " may have the rescued writes so far; keep DIR until 'lamppost health' says that the data is safe"
+        << std::endl;
+  }
+
   bool RedirectToPeer() {
     const absl::StatusOr<Directory> directory = Directory::Fetch(context_);
     if (!directory.ok()) return false;
@@ -358,6 +384,10 @@ class RescueAtNode {
       if (key.in_store.has_delete_() && key.at_nodes.has_delete_()) continue;
       (key.in_store.has_delete_() ? summary_.deletions : summary_.values).push_back(std::move(key));
     }
+    // The summary shows only the first keys. Those that the nodes have, too, need a decision most. Equal
+    // values still count, because both sides may have added the same amount.
+    std::stable_partition(summary_.values.begin(), summary_.values.end(),
+                          [](const RescuedKey& key) { return !key.at_nodes.has_delete_(); });
     summary_.keys = summary_.values.size() + summary_.deletions.size();
     if (summary_.keys > 0 && summary_.outcome != RescueOutcome::kPartlyMerged)
       summary_.outcome = RescueOutcome::kNotMerged;

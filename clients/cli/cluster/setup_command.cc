@@ -182,7 +182,7 @@ std::string RestoreText(const RestorePlan& plan, const std::string& former_data)
                         FormerDataText(former_data), "\nCheck the pair:\n  lamppost health --wait 1h\n");
   }
   return absl::StrCat(
-      id, " has the backup, and serves it once ", plan.peer->id, " has given up the old data.\n",
+      id, " has the backup, and serves it once ", plan.peer->id, " has given up any old data.\n",
       FormerDataText(former_data), "\nAt ", plan.peer->address.host, " (node ", plan.peer->id,
       "), run:\n  lamppost restore --join\nIf that host is lost, run here:\n  lamppost setup --replace ",
       plan.peer->id, "=ADDRESS\n");

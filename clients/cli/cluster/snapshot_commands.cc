@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -216,7 +217,11 @@ int RunSave(Context* context) {
     return context->ReportUsage("--as-is saves a single node; name only that node in --node");
   const auto output = AtomicFile::Create(file);
   if (!output.ok()) return context->ReportUsage(output.status().message());
-  DiskGuard guard(context, (*output)->descriptor());
+  struct stat info {};
+  const int fd = (*output)->descriptor();
+  if (!IsStandardOutput(file) && fstat(fd, &info) == 0 && S_ISREG(info.st_mode))
+    fchmod(fd, S_IRUSR | S_IWUSR);
+  DiskGuard guard(context, fd);
   const SnapshotSource source =
       is_as_is ? SnapshotSource{kv::v1::SNAPSHOT_CONDITION_NONE} : ChooseSource(context);
   SavedSnapshot saved;

@@ -174,6 +174,7 @@ std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
   if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
+  if (witness.named(0) == kv::kRestoredPair) return "its peer has restored a backup";
   return absl::StrCat("the witness has let ", witness.named(0), " serve alone");
 }
 

@@ -513,7 +513,9 @@ class Planner {
     if (!*stops_service) return absl::OkStatus();
     return host_->Confirm(absl::StrCat(
         "This change restarts ", self_.id, ", and no other node can take over, so the service stops.\n",
-        layout_.witness ? absl::StrCat(self_.id, " may then serve again only after a force.\n") : "",
+        layout_.witness
+            ? absl::StrCat("If the other node does not answer, ", self_.id, " may then need a force.\n")
+            : "",
         "To avoid that, ", kAwaitPeer, ".\n"));
   }
 

@@ -99,9 +99,9 @@ class RestorePlanner {
 
   absl::Status Confirm(const std::string& description) {
     if (own_.ok() && own_->has_deleted_files) {
-      return host_->Confirm(
-          absl::StrCat(description, "The present data of ", node_.id, " is lost, because its files ",
-                       "were deleted. To keep it, first run 'lamppost snapshot save FILE'.\n"));
+      return host_->Confirm(absl::StrCat(
+          description, "The present data of ", node_.id, " is lost, because its files ",
+          "were deleted. If you have no snapshot of it, first run 'lamppost snapshot save FILE'.\n"));
     }
     return host_->Confirm(absl::StrCat(description, "The present data of ", node_.id, " is kept as ",
                                        plan_.changes.data->directory, ".before-TIME.\n"));

@@ -65,6 +65,10 @@ class Failover {
   absl::Status Force();
   // Some node has opened a link to this one.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
+  // The node has merged a rescue in this group. Its replica has to get in sync again.
+  void NoteRescue() {
+    if (Primary* const primary = std::get_if<Primary>(&role_)) primary->in_sync_set.NoteRescue();
+  }
   // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
   void Stop() { state_.is_stopping = true; }
 

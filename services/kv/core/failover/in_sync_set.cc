@@ -155,6 +155,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
     return "lacks data";
   if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
     return follower_.is_late ? "answers too late to confirm the primary" : kSilent;
+  if (follower_.lacks_rescue) return "lacks the writes of a rescue";
   const Peer& peer = replica_.peers()[contact.index];
   // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.
   if (state() == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)
@@ -169,6 +170,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
 void InSyncSet::Join(uint64_t confirmed) {
   follower_.state = State::kJoining;
   follower_.base = replica_.version_vector();
+  follower_.lacks_rescue = false;
   follower_.brought = detector_.latest().version_vector;
   follower_.confirmed = confirmed;
   follower_.progress_ms = follower_.followed_ms = detector_.running_ms();

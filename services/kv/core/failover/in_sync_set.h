@@ -5,6 +5,9 @@
 // | Admit      | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
 // | Drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
 //
+// A rescue drops the replica, too. Its confirmations cover only the primary's own writes, so it could
+// otherwise take over with later writes, but without the rescued ones.
+//
 // New writes wait for a joining replica, too, so that it can catch up under any load. The idea is that of
 // Kafka's in-sync replicas and of W. Lin et al., "PacificA: Replication in Log-Based Distributed Storage
 // Systems", 2008.
@@ -59,6 +62,8 @@ class InSyncSet {
   std::string Update(Rejoin rejoin);
   // Extends the lease by the latest heartbeat, and changes nothing else.
   void RenewLease(uint64_t now_ms);
+  // The node has merged a rescue, so the next Update drops the replica.
+  void NoteRescue() { follower_.lacks_rescue = true; }
 
   // The primary and its in-sync replica, sorted.
   std::vector<Origin> members() const;
@@ -94,6 +99,7 @@ class InSyncSet {
     uint64_t given_ms = 0;        // The latest of them that counts; see ElectionState::GivesLease.
     uint64_t followed_ms = 0;     // When it last renewed the lease in time.
     bool is_late = false;         // Its latest echo came too late for that.
+    bool lacks_rescue = false;    // The node has merged a rescue since the replica joined.
     uint64_t dropped_ms = 0;
     std::optional<uint64_t> delay_ms;  // Before it may join again. Unset: it was never dropped.
   };

@@ -171,6 +171,16 @@ TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnect
   EXPECT_EQ(a_->route().version, route_version);
 }
 
+TEST_F(WitnessTest, PrimaryRepliesAfterARescueOnlyOnceItsReplicaIsInSyncAgain) {
+  ElectA();
+  a_->NoteRescue();
+  Pass(100, ReplicaB());
+  EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
+  EXPECT_FALSE(Replies()) << "the witness would still let B take over";
+  Pass(2000, ReplicaB());
+  EXPECT_TRUE(Replies());
+}
+
 TEST_F(WitnessTest, StatusHasTheLatestResultOfAClaim) {
   const auto claim = [this] { return a_->status().witness->claim; };
   ElectA();

@@ -96,6 +96,7 @@ absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
                      "cannot rescue: the other node is the primary; name that node in --node");
   }
   absl::StatusOr<bool> is_merged = replica_->Rescue(std::move(part));
+  if (failover_ != nullptr && is_merged.value_or(false)) failover_->NoteRescue();
   AnnounceKeyChanges();
   return is_merged;
 }
