@@ -178,6 +178,7 @@ TEST_F(WitnessTest, PrimaryRepliesAfterARescueOnlyOnceItsReplicaIsInSyncAgain) {
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
   EXPECT_FALSE(Replies()) << "the witness would still let B take over";
   Pass(2000, ReplicaB());
+  Pass(100, ReplicaB());  // B has now learned that it is in sync.
   EXPECT_TRUE(Replies());
 }
 
