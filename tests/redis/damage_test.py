@@ -201,7 +201,7 @@ class WithoutWitnessTest(DamageTest):
         folder = self.folder()
         summary = self.run_named_command(a, folder, exit_code=6)
         self.assertEqual(lines_of(folder / summary["file"]),
-                         [{"key": "jobs", "type": "list", "elements": ["b", "c"]}, {"key": "orders", "value": "2"}])
+                         [{"key": "orders", "value": "2"}, {"key": "jobs", "type": "list", "elements": ["b", "c"]}])
         self.assertEqual([each["key"] for each in summary["deletions"]], ["deleted"])
         self.replace(a, b)
         self.assertEqual(self.connect(a).pipeline("GET orders", "EXISTS jobs", "GET deleted"), [b"11", 0, b"1"])

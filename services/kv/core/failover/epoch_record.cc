@@ -83,13 +83,14 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.witness_url = std::string(decoder.StringView());
   record.store = decoder.Varint();
   record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
-  const uint64_t flags = decoder.Varint();
-  SetFlags(flags, &record);
+  SetFlags(decoder.Varint(), &record);
   record.primary_timeout_ms = decoder.Varint();
   record.writer = decoder.GetOrigin();
   record.accepted_parts = GetVersionVector(&decoder);
-  record.own_address = std::string(decoder.StringView());
-  record.recorded_store = decoder.Varint();
+  if (!decoder.Done()) {  // The record of 1.0.0-rc.5 ends here.
+    record.own_address = std::string(decoder.StringView());
+    record.recorded_store = decoder.Varint();
+  }
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }
