@@ -158,6 +158,7 @@ bool Pair::ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms) {
                       absl::StartsWith(record, NodeId(node->index())) && !absl::StrContains(record, " ") &&
                       world_->facts()->FindAcknowledged(StateOn(*node->peer()).version_vector) != nullptr;
     if (needs_operator_) ++world_->tally()->other["losses of the only named disk"];
+    if (needs_operator_) lost_store_ = record;
   } else {
     NoteLimit(PromiseEnd::kOldDisk);
   }
@@ -234,7 +235,16 @@ void Pair::OnReply(NodeIndex index, const Request& request, const Reply& reply) 
 
 // ---- The decisions of the nodes, and the operator
 
+// Suppose that a store has released its claim, and is lost while that call is on its way. The witness then
+// names both stores, just as if the call had been in time.
+void Pair::FollowLateRelease() {
+  if (!needs_operator_) return;
+  const std::string& record = world_->witness()->RecordAt(Witness::kFirstUrl);
+  if (record != lost_store_ && absl::StrContains(record, lost_store_)) ForgetRecord();
+}
+
 void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
+  FollowLateRelease();
   const kv::ElectionState& state = nodes_[node]->state();
   if (has_recovered_ && !have_promises_ended_ && !HasRoughNetwork(plan_) &&
       (!state.is_in_sync || state.epoch.in_sync.size() < 2))

@@ -93,6 +93,7 @@ class Pair : public Observer {
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
 
  private:
+  void FollowLateRelease();
   struct Probe {
     bool is_over = false;
   };
@@ -124,6 +125,7 @@ class Pair : public Observer {
   bool has_lost_disk_ = false;
   bool needs_operator_ = false;       // The witness can tell that acknowledged writes are lost.
   bool needs_witness_ = false;        // The same, but only until a fault keeps the witness from answering.
+  std::string lost_store_;            // With needs_operator_: the record, which names only that store.
   std::array<bool, 2> vouches_ = {};  // By node: WitnessStatus::vouches at its latest commit.
   std::set<NodeIndex> lone_servers_;  // Have replied since the last recovery while they could serve alone.
   kv::VersionVector shown_;           // The writes on which replies may have depended.
