@@ -93,7 +93,6 @@ class Pair : public Observer {
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
 
  private:
-  void FollowLateRelease();
   struct Probe {
     bool is_over = false;
   };
@@ -106,6 +105,7 @@ class Pair : public Observer {
   void CheckSteadiness();
   void EndPromises(PromiseEnd why);
   void NoteDiskLoss(NodeIndex node);
+  void FollowLateRelease();
   void CheckVouching(NodeIndex node);
   bool AsksForForce(const Node& node) const;
 
