@@ -5,6 +5,7 @@
 start_witness() {
   act "lamppost-kv --as-witness --id W --port ${PORT[W]}"
   "$KV" --as-witness --id W --port "${PORT[W]}" --data-dir "$OUT/data/W" >>"$OUT/W.log" 2>&1 &
+  # shellcheck disable=SC2034 # demo_cluster.sh ends the process.
   PID[W]=$!
   disown
 }
