@@ -6,7 +6,7 @@
 
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/signal_waiter.h"
-#include "services/server/grpc_server.h"
+#include "services/server/grpc/grpc_server.h"
 #include "tests/bench/keys.h"
 
 namespace lamppost::bench {

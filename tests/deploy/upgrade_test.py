@@ -14,9 +14,9 @@ import unittest
 
 import lamppost
 
-from tests.redis.resp import Connection, Error
-from tests.redis.servers import RedisNode
 from tests.support.nodes import TIMEOUT_S, Node, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
+from tests.support.resp import Connection, Error
+from tests.support.servers import RedisNode
 
 # Each client finishes this many rounds in every mix of versions.
 ROUNDS_PER_STAY = 3

@@ -16,8 +16,8 @@ import unittest
 sys.path.insert(0, os.getcwd())
 from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
 from tests.diagram.reader import Cluster, Reader, read_lessons  # noqa: E402
-from tests.redis.servers import RedisNode, make_primary  # noqa: E402
 from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start  # noqa: E402
+from tests.support.servers import RedisNode, make_primary  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
 PATIENT = "--failover-timeout", "5s", "--drain-ms", "8000"  # Leaves a slow machine time for a write after a cut.

@@ -22,12 +22,12 @@ import time
 import types
 import unittest
 
-from tests.redis import http2
-from tests.redis.resp import Connection
-from tests.redis.servers import logs_after_failure
-from tests.redis.three_hosts import Router
+from tests.support import http2
 from tests.support.nodes import (NEW_NETWORK, PROGRAMS, TIMEOUT_S, FunctionServer, Node, Process, start,
                                  temporary_folder, wait_for)
+from tests.support.resp import Connection
+from tests.support.servers import logs_after_failure
+from tests.support.three_hosts import Router
 
 PAGE = pathlib.Path("docs/reference/clients.md")
 HAPROXY_CONFIG = pathlib.Path("deploy/examples/haproxy.cfg")

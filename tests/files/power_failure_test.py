@@ -10,9 +10,9 @@ import os
 import random
 import time
 
-from tests.redis.servers import RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
 from tests.support.disk import Disk
 from tests.support.nodes import TIMEOUT_S, FunctionServer, Node, start, wait_for, wait_until_converged
+from tests.support.servers import RedisNode, ServerTest, logs_after_failure, make_primary, wait_until_in_sync
 
 KV = "lamppost.kv.v1.KvService/"
 WRITES = 5

@@ -22,7 +22,7 @@
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
-#include "services/server/grpc_server.h"
+#include "services/server/grpc/grpc_server.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/integration/testing/ports.h"
 

@@ -23,7 +23,7 @@ namespace {
 using kv::testing::Dump;
 using kv::testing::Tombstones;
 
-// Parses a request as RawCall does (services/server/call_context.h).
+// Parses a request as RawCall does (services/server/grpc/call_context.h).
 template <typename Request>
 bool Parse(absl::string_view bytes, Request* request) {
   grpc::Slice slice(bytes.data(), bytes.size());

@@ -1,5 +1,5 @@
 // A full disk: the node rejects writes with a reason, reads continue, and replication waits. Everything
-// recovers when there is room again. tests/redis/health_test.py tests deletions and the health checks.
+// recovers when there is room again. tests/operations/health_test.py tests deletions and the health checks.
 #include <sys/stat.h>
 
 #include <filesystem>

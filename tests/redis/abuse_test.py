@@ -8,9 +8,9 @@ import select
 import socket
 import threading
 
-from tests.redis.resp import Error, encode
-from tests.redis.servers import ServerTest
 from tests.support.nodes import TIMEOUT_S, wait_for
+from tests.support.resp import Error, encode
+from tests.support.servers import ServerTest
 
 MIB = 1 << 20
 MEMORY_BYTES_MAX = 256 * MIB

@@ -9,9 +9,9 @@ import socket
 import struct
 import time
 
-from tests.redis.resp import NULL_ARRAY, Other, encode
-from tests.redis.servers import ServerTest, cut_apart, heal, make_primary, wait_until_in_sync
 from tests.support.nodes import wait_for
+from tests.support.resp import NULL_ARRAY, Other, encode
+from tests.support.servers import ServerTest, cut_apart, heal, make_primary, wait_until_in_sync
 
 MIB = 1 << 20
 

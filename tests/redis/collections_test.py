@@ -4,10 +4,10 @@ import collections
 import concurrent.futures
 import shutil
 
-from tests.redis.network import two_hosts
-from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import ServerTest, make_primary, wait_until_in_sync
+from tests.support.network import two_hosts
 from tests.support.nodes import start, wait_for, wait_until_converged
+from tests.support.resp import NULL_ARRAY, Error
+from tests.support.servers import ServerTest, make_primary, wait_until_in_sync
 
 MIB = 1 << 20
 # For each type: a command that adds an element to KEY, one that counts, and one that removes the element.

@@ -14,9 +14,9 @@ import time
 from tests.redis.random_collections import FIRST_MS, group_words
 from tests.redis.random_commands import DATABASES, FUTURE_MS, TYPES, Generator, command, reads_of
 from tests.redis.random_watches import CLIENTS, Expiry, Watchers
-from tests.redis.resp import NULL_ARRAY, Connection, Error, Other, encode
-from tests.redis.servers import Redis, ServerTest, wait_until_in_sync
 from tests.support.nodes import wait_for
+from tests.support.resp import NULL_ARRAY, Connection, Error, Other, encode
+from tests.support.servers import Redis, ServerTest, wait_until_in_sync
 
 FIRST_SEED = int(os.environ.get("LAMPPOST_FIRST_SEED", 1))
 SEEDS = int(os.environ.get("LAMPPOST_SEEDS", 50))  # For each version of the protocol.

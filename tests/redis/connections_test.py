@@ -7,11 +7,11 @@ import socket
 import struct
 import time
 
-from tests.redis.network import two_hosts
-from tests.redis.resp import Error, encode
-from tests.redis.servers import wait_until_in_sync
-from tests.redis.tls_pair import TlsPairTest, info
+from tests.support.network import two_hosts
 from tests.support.nodes import Node, wait_for
+from tests.support.resp import Error, encode
+from tests.support.servers import wait_until_in_sync
+from tests.support.tls_pair import TlsPairTest, info
 
 KIB = 1 << 10
 JOB = b"j" * (3000 * KIB)

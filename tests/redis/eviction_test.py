@@ -10,10 +10,10 @@ import random
 import re
 import shutil
 
-from tests.redis.health_test import LIBC, enter_mount_namespace
-from tests.redis.resp import NULL_ARRAY
-from tests.redis.servers import Redis, RedisNode, ServerTest, same_roles, wait_until_in_sync
+from tests.operations.health_test import LIBC, enter_mount_namespace
 from tests.support.nodes import cluster, start, wait_for, wait_until_converged
+from tests.support.resp import NULL_ARRAY
+from tests.support.servers import Redis, RedisNode, ServerTest, same_roles, wait_until_in_sync
 
 MIB = 1 << 20
 DISK_BYTES = int(os.environ.get("CACHE_DISK_MB", 100)) * 10**6

@@ -4,10 +4,10 @@ import contextlib
 import time
 
 from tests.redis import blocking_test
-from tests.redis.contents import contents, fill
-from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import Redis, ServerTest, TwoPrimariesTest, wait_until_in_sync
+from tests.support.contents import contents, fill
 from tests.support.nodes import wait_for
+from tests.support.resp import NULL_ARRAY, Error
+from tests.support.servers import Redis, ServerTest, TwoPrimariesTest, wait_until_in_sync
 
 WAIT = "XREADGROUP GROUP g {} BLOCK 0 STREAMS s >"
 

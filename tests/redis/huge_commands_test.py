@@ -7,9 +7,9 @@ import time
 
 from tests.redis.large_commands_test import (ENDLESS, GIB, MEMORY, MEMORY_BOMBS, MIB, RELEASE_DUE_JOBS, TIME,
                                              PairTest, add, delay_jobs, reply_or_none)
-from tests.redis.resp import encode
-from tests.redis.servers import logs_after_failure, same_roles
 from tests.support.nodes import TIMEOUT_S, start, wait_for, wait_until_converged
+from tests.support.resp import encode
+from tests.support.servers import logs_after_failure, same_roles
 
 JOBS, JOB_BYTES = 100_000, 200
 KILLS = 20

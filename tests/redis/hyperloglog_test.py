@@ -2,7 +2,7 @@
 
 import random
 
-from tests.redis.servers import Redis, ServerTest
+from tests.support.servers import Redis, ServerTest
 
 HEADER_BYTES = 16
 DENSE_BYTES = 12_304

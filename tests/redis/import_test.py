@@ -9,10 +9,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from tests.redis.contents import contents, differing_keys, fill
-from tests.redis.resp import encode
-from tests.redis.servers import Redis, ServerTest
+from tests.support.contents import contents, differing_keys, fill
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
+from tests.support.resp import encode
+from tests.support.servers import Redis, ServerTest
 
 MIB = 1 << 20
 KEYS_BEYOND_THE_WINDOW = 7000  # More than an import reads before a node has answered.

@@ -7,10 +7,10 @@ import select
 import time
 import uuid
 
-from tests.redis.resp import NULL_ARRAY, Connection, Error, encode
-from tests.redis.servers import (NodeWithPassword, Redis, ServerTest, logs_after_failure, make_primary, same_roles,
-                                 wait_until_in_sync)
 from tests.support.nodes import Node, cluster, start, wait_for, wait_until_converged
+from tests.support.resp import NULL_ARRAY, Connection, Error, encode
+from tests.support.servers import (NodeWithPassword, Redis, ServerTest, logs_after_failure, make_primary, same_roles,
+                                   wait_until_in_sync)
 
 MIB, GIB = 1 << 20, 1 << 30
 MEMORY, TIME = "--memory-bytes-max", "--redis-command-timeout"

@@ -3,8 +3,8 @@
 import contextlib
 import time
 
-from tests.redis.servers import TwoPrimariesTest
 from tests.support.nodes import wait_for
+from tests.support.servers import TwoPrimariesTest
 
 JOBS = [f"job{i}".encode() for i in range(100)]
 

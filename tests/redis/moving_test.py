@@ -11,10 +11,10 @@ import subprocess
 import time
 import unittest.mock
 
-from tests.redis.contents import contents, differing_keys, fill
-from tests.redis.resp import Error, encode
-from tests.redis.servers import Redis, RedisNode, ServerTest, cut_apart, environment_with_clock, heal
+from tests.support.contents import contents, differing_keys, fill
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
+from tests.support.resp import Error, encode
+from tests.support.servers import Redis, RedisNode, ServerTest, cut_apart, environment_with_clock, heal
 
 MIB = 1 << 20
 DATABASES = 0, 1, 15

@@ -6,9 +6,9 @@ import socket
 import ssl
 import time
 
-from tests.redis.resp import NULL_ARRAY, Other, encode
-from tests.redis.servers import RedisNode, ServerTest, TwoPrimariesTest, wait_until_in_sync
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for
+from tests.support.resp import NULL_ARRAY, Other, encode
+from tests.support.servers import RedisNode, ServerTest, TwoPrimariesTest, wait_until_in_sync
 
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2

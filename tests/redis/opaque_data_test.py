@@ -2,7 +2,7 @@
 
 import json
 
-from tests.redis.servers import ServerTest, wait_until_in_sync
+from tests.support.servers import ServerTest, wait_until_in_sync
 
 CELERY_TASK = json.dumps({"body": "", "headers": {"task": "mail"}, "properties": {"delivery_tag": "7"}}).encode()
 

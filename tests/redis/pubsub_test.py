@@ -2,10 +2,10 @@
 
 import contextlib
 
-from tests.redis.network import two_hosts
-from tests.redis.resp import Other, encode
-from tests.redis.servers import ServerTest, wait_until_in_sync
+from tests.support.network import two_hosts
 from tests.support.nodes import wait_for
+from tests.support.resp import Other, encode
+from tests.support.servers import ServerTest, wait_until_in_sync
 
 
 class PubSubTest(ServerTest):

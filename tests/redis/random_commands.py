@@ -30,7 +30,7 @@ import dataclasses
 import random
 
 from tests.redis import random_collections, random_geo
-from tests.redis.resp import encode, to_bytes
+from tests.support.resp import encode, to_bytes
 
 INT_MAX, INT_MIN = 2**63 - 1, -2**63
 NO_INTEGERS = ["", "abc", "1.5", " 1", "1 ", "+1", "01", "-0", "-", "0x10", "1e3", b"1\0", INT_MAX + 1, INT_MIN - 1]

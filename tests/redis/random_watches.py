@@ -4,7 +4,7 @@ import copy
 import dataclasses
 
 from tests.redis.random_commands import DATABASES, FUTURE_MS, PAST, command, reads_of
-from tests.redis.resp import to_bytes
+from tests.support.resp import to_bytes
 
 CLIENTS = 4
 

@@ -4,9 +4,9 @@ import itertools
 import select
 import socket
 
-from tests.redis.resp import encode
-from tests.redis.servers import ServerTest, cut_apart, make_primary, wait_until_in_sync
 from tests.support.nodes import wait_for
+from tests.support.resp import encode
+from tests.support.servers import ServerTest, cut_apart, make_primary, wait_until_in_sync
 
 
 def fill(client, count, form=b"key:%05d"):

@@ -4,10 +4,10 @@ import concurrent.futures
 import hashlib
 import random
 
-from tests.redis.network import two_hosts
-from tests.redis.resp import Connection, encode
-from tests.redis.servers import NodeWithPassword, Redis, RedisNode, ServerTest, wait_until_in_sync
+from tests.support.network import two_hosts
 from tests.support.nodes import PROGRAMS, cluster, wait_for
+from tests.support.resp import Connection, encode
+from tests.support.servers import NodeWithPassword, Redis, RedisNode, ServerTest, wait_until_in_sync
 
 # Each line is a script. KEYS is {'a', 'b'}, and ARGV is {'1', 'two'}.
 SAME_AS_REDIS = r"""

@@ -2,11 +2,11 @@
 
 import subprocess
 
-from tests.redis.resp import NULL_ARRAY, Connection, Error, Other, encode
-from tests.redis.servers import NodeWithPassword, RedisNode, ServerTest, make_primary
-from tests.redis.three_hosts import three_hosts, wait_until_protected
-from tests.redis.tls_pair import TlsPairTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, start, wait_for
+from tests.support.resp import NULL_ARRAY, Connection, Error, Other, encode
+from tests.support.servers import NodeWithPassword, RedisNode, ServerTest, make_primary
+from tests.support.three_hosts import three_hosts, wait_until_protected
+from tests.support.tls_pair import TlsPairTest
 
 ASK = "SENTINEL", "get-master-addr-by-name", "shop"
 

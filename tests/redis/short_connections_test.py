@@ -6,11 +6,11 @@ import shutil
 import socket
 import struct
 
-from tests.redis.network import two_hosts
-from tests.redis.resp import encode
-from tests.redis.servers import make_primary, wait_until_in_sync
-from tests.redis.tls_pair import TlsPairTest
+from tests.support.network import two_hosts
 from tests.support.nodes import wait_for
+from tests.support.resp import encode
+from tests.support.servers import make_primary, wait_until_in_sync
+from tests.support.tls_pair import TlsPairTest
 
 
 def close(client):

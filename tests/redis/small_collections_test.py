@@ -1,6 +1,6 @@
 """Redis keeps small collections and parts of streams in blocks. Compares the replies that show these blocks."""
 
-from tests.redis.servers import Redis, ServerTest
+from tests.support.servers import Redis, ServerTest
 
 
 def each_with(value, names):

@@ -3,8 +3,8 @@
 import concurrent.futures
 import hashlib
 
-from tests.redis.resp import Connection
-from tests.redis.servers import ServerTest
+from tests.support.resp import Connection
+from tests.support.servers import ServerTest
 
 KEYS = 20_000
 

@@ -6,9 +6,9 @@ import shutil
 import subprocess
 import unittest
 
-from tests.redis.resp import encode
-from tests.redis.servers import ServerTest, wait_until_in_sync
 from tests.support.nodes import wait_for, wait_until_converged
+from tests.support.resp import encode
+from tests.support.servers import ServerTest, wait_until_in_sync
 
 
 def info_of(client, *sections):

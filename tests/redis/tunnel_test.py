@@ -7,9 +7,9 @@ import socket
 import ssl
 import time
 
-from tests.redis.resp import NULL_ARRAY, Connection, encode
-from tests.redis.servers import RedisNode, ServerTest, wait_until_in_sync
 from tests.support.nodes import PROGRAMS, start, wait_for
+from tests.support.resp import NULL_ARRAY, Connection, encode
+from tests.support.servers import RedisNode, ServerTest, wait_until_in_sync
 
 END_MARK = bytes(4)
 MIB = 1 << 20

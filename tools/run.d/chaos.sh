@@ -130,7 +130,7 @@ if [ "$witness" = yes ]; then
   [ "$minutes" = 0 ] || options+=(--seconds $((60 * minutes)))
   cd "$LAMPPOST_TOP"
   TEST_TMPDIR=$work LAMPPOST_KV=$work/$node LAMPPOST=$work/clients/cli/lamppost \
-    python3 -B -m tests.redis.disaster_test --seed "$seed" "${options[@]}"
+    python3 -B -m tests.recovery.disaster_test --seed "$seed" "${options[@]}"
   exit
 fi
 if [ "$minutes" = 0 ] || [ "$help" = yes ]; then

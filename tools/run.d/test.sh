@@ -20,7 +20,7 @@
 #      ./run package again, with identical results; clusters with nodes of both builds
 #   9. a build that compiles each file by itself
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files; the pure folders, the
-#      shorter tests/redis and some seeds of each simulator with GCC's sanitizers
+#      shorter Python tests and some seeds of each simulator with GCC's sanitizers
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # The tests always run; only the build is cached (./run build -h).
 # With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
@@ -185,8 +185,9 @@ if [ "$scope" = --all ]; then
 fi
 # Last, because these programs replace those of --config=opt.
 if [ "$scope" = --all ]; then
+  python_tests=(//tests/{cli,operations,pair,recovery,redis,security,witness}:all)
   run_bazel_tests "pure folders and Redis port with sanitizers" run_bazel \
-    "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all //tests/redis:all" \
+    "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all ${python_tests[*]}" \
     "by_name noasan long_with_asan" --config=asan --test_timeout=1800 --local_test_jobs=HOST_CPUS
   step "soak with sanitizers" soak_with_sanitizers
 fi

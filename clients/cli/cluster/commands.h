@@ -8,15 +8,9 @@ class Context;
 
 int RunHealth(Context* context);
 int RunStatus(Context* context);
-int RunSetup(Context* context);
-int RunRestore(Context* context);
 int RunMember(Context* context);
 int RunHandOver(Context* context);
 int RunFaultLink(Context* context);
-int RunSnapshot(Context* context);
-int RunRescue(Context* context);
-int RunSecret(Context* context);
-int RunTls(Context* context);
 
 }  // namespace lamppost::cli
 

@@ -43,11 +43,11 @@
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "services/common/signal_waiter.h"
-#include "services/server/connect_caller.h"
-#include "services/server/http_client.h"
-#include "services/server/http_server.h"
-#include "services/server/request_origin.h"
-#include "services/server/worker_thread.h"
+#include "services/server/http/connect_caller.h"
+#include "services/server/http/http_client.h"
+#include "services/server/http/http_server.h"
+#include "services/server/http/request_origin.h"
+#include "services/server/net/worker_thread.h"
 
 namespace lamppost::cli {
 namespace {

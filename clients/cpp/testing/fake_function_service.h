@@ -20,7 +20,7 @@
 #include "absl/status/status.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
-#include "services/server/standard_services.h"
+#include "services/server/grpc/standard_services.h"
 
 namespace lamppost::client {
 

@@ -15,7 +15,7 @@
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/outbox.h"
-#include "services/server/metrics.h"
+#include "services/server/monitoring/metrics.h"
 #include "services/storage/data_directory.h"
 
 namespace lamppost::kv {

@@ -49,7 +49,7 @@
 #include "services/kv/driver/request_meter.h"
 #include "services/kv/driver/stand_in.h"
 #include "services/kv/driver/unconfirmed_answers.h"
-#include "services/server/worker_thread.h"
+#include "services/server/net/worker_thread.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

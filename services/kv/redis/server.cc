@@ -9,7 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "services/kv/redis/net/port.h"
 #include "services/kv/redis/session/dispatch.h"
-#include "services/server/listener.h"
+#include "services/server/net/listener.h"
 
 namespace lamppost::kv::redis {
 namespace {

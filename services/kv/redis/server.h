@@ -22,8 +22,8 @@
 #include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/pair_addresses.h"
 #include "services/security/tls.h"
-#include "services/server/connection_guard.h"
-#include "services/server/metrics.h"
+#include "services/server/limits/connection_guard.h"
+#include "services/server/monitoring/metrics.h"
 
 namespace lamppost {
 class Listener;

@@ -40,10 +40,10 @@
 #include "services/kv/server/scrubber.h"
 #include "services/kv/server/settings.h"
 #include "services/security/tls.h"
-#include "services/server/grpc_server.h"
-#include "services/server/metrics.h"
-#include "services/server/metrics_server.h"
-#include "services/server/request_metrics.h"
+#include "services/server/grpc/grpc_server.h"
+#include "services/server/monitoring/metrics.h"
+#include "services/server/monitoring/metrics_server.h"
+#include "services/server/monitoring/request_metrics.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {

@@ -9,7 +9,7 @@
 
 #include "services/common/error.h"
 #include "services/rpc/server/testing/fake_functions.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::rpc {
 namespace {

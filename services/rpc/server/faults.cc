@@ -13,7 +13,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -23,7 +23,7 @@
 #include "absl/time/time.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "services/rpc/core/request_id.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::rpc {
 
@@ -108,7 +108,7 @@ class Faults {
 
 // Implements FaultService with gRPC's callback API.
 
-// All methods use raw bytes; see services/server/call_context.h.
+// All methods use raw bytes; see services/server/grpc/call_context.h.
 using RawFaultService =
     v1::FaultService::WithRawCallbackMethod_AddFault<v1::FaultService::WithRawCallbackMethod_ClearFaults<
         v1::FaultService::WithRawCallbackMethod_ListFaults<v1::FaultService::Service>>>;

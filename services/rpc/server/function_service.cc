@@ -16,7 +16,7 @@
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/messages.h"
 #include "services/rpc/server/codec.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -23,7 +23,7 @@
 #include "services/rpc/core/messages.h"
 #include "services/rpc/server/driver.h"
 #include "services/rpc/server/faults.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::rpc {
 
@@ -105,7 +105,7 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-// All methods use raw bytes; see services/server/call_context.h.
+// All methods use raw bytes; see services/server/grpc/call_context.h.
 using RawFunctionService = v1::FunctionService::WithRawCallbackMethod_Call<
     v1::FunctionService::WithRawCallbackMethod_CallStream<v1::FunctionService::WithRawCallbackMethod_GetCall<
         v1::FunctionService::WithRawCallbackMethod_ListFunctions<

@@ -10,7 +10,7 @@
 #include "services/rpc/core/engine_counts.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/server/driver.h"
-#include "services/server/metrics.h"
+#include "services/server/monitoring/metrics.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -14,8 +14,8 @@
 #include "services/rpc/core/engine_counts.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/server/driver.h"
-#include "services/server/coalesced_request.h"
-#include "services/server/metrics.h"
+#include "services/server/monitoring/coalesced_request.h"
+#include "services/server/monitoring/metrics.h"
 
 namespace lamppost::rpc {
 

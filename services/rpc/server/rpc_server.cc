@@ -36,9 +36,9 @@
 #include "services/rpc/server/short_call.h"
 #include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
-#include "services/server/call_context.h"
-#include "services/server/metrics.h"
-#include "services/server/process_metrics.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/monitoring/metrics.h"
+#include "services/server/monitoring/process_metrics.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -24,12 +24,12 @@
 #include "services/rpc/server/settings.h"
 #include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
-#include "services/server/call_context.h"
-#include "services/server/coalesced_request.h"
-#include "services/server/grpc_server.h"
-#include "services/server/metrics.h"
-#include "services/server/metrics_server.h"
-#include "services/server/request_metrics.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/monitoring/coalesced_request.h"
+#include "services/server/grpc/grpc_server.h"
+#include "services/server/monitoring/metrics.h"
+#include "services/server/monitoring/metrics_server.h"
+#include "services/server/monitoring/request_metrics.h"
 
 namespace lamppost::rpc {
 

@@ -15,8 +15,8 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/json.h"
-#include "services/server/connect_caller.h"
-#include "services/server/json_request.h"
+#include "services/server/http/connect_caller.h"
+#include "services/server/http/json_request.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -11,7 +11,7 @@
 
 #include "services/clock/clock.h"
 #include "services/rpc/core/registry.h"
-#include "services/server/short_form.h"
+#include "services/server/http/short_form.h"
 
 namespace lamppost::rpc {
 

@@ -6,7 +6,7 @@
 
 #include <string>
 
-#include "services/server/metrics.h"
+#include "services/server/monitoring/metrics.h"
 
 namespace lamppost {
 

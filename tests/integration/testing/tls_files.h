@@ -17,7 +17,7 @@
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "clients/cli/cluster/tls_command.h"
+#include "clients/cli/security/tls_command.h"
 #include "services/security/tls.h"
 #include "tests/integration/testing/process.h"
 

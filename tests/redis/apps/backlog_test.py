@@ -11,8 +11,8 @@ from django_redis.cache import RedisCache
 
 from cluster import one_redis
 from programs import HERE, ApplicationTest
-from tests.redis.servers import same_roles, two_nodes
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
+from tests.support.servers import same_roles, two_nodes
 
 settings.configure()
 

@@ -12,8 +12,8 @@ import threading
 import time
 import unittest
 
-from tests.redis.servers import two_nodes, wait_until_in_sync
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
+from tests.support.servers import two_nodes, wait_until_in_sync
 
 
 @dataclasses.dataclass

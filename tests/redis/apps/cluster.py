@@ -8,8 +8,8 @@ import os
 import subprocess
 import sys
 
-from tests.redis.servers import Redis, two_nodes
 from tests.support.nodes import start
+from tests.support.servers import Redis, two_nodes
 
 
 def port(node_id):

@@ -7,8 +7,8 @@ import flask
 import flask_session
 import redis
 
-from tests.redis.servers import two_nodes, wait_until_in_sync
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
+from tests.support.servers import two_nodes, wait_until_in_sync
 
 
 def make_app(store):

@@ -7,9 +7,9 @@ import os
 import time
 
 from programs import HERE, ApplicationTest
-from tests.redis.network import two_hosts
-from tests.redis.servers import wait_until_in_sync
+from tests.support.network import two_hosts
 from tests.support.nodes import wait_until_converged
+from tests.support.servers import wait_until_in_sync
 
 JOBS_PER_PHASE = 40  # More than the producers leave waiting.
 NUMBERS_PER_PRODUCER = 10**9

@@ -12,9 +12,9 @@ import subprocess
 import time
 
 from programs import HERE, ApplicationTest
-from tests.redis.resp import Connection
-from tests.redis.three_hosts import three_hosts, wait_until_protected
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
+from tests.support.resp import Connection
+from tests.support.three_hosts import three_hosts, wait_until_protected
 
 SENTINEL_PORT = 26379
 PAUSE_MAX_S = 10

@@ -1,7 +1,7 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
 # Kubernetes, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
-# tests/redis/apps, and the checker in tests/redis/porcupine. The user's configuration determines the registries.
+# tests/redis/apps, and the checker in tests/support/porcupine. The user's configuration determines the registries.
 # Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
@@ -286,7 +286,7 @@ find_luajit() {
 find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test -c -vet=off; }
 find_redis_java() { _find REDIS_JAVA _redis_java; }
-find_porcupine() { _find PORCUPINE _go_program porcupine tests/redis/porcupine build -buildvcs=false; }
+find_porcupine() { _find PORCUPINE _go_program porcupine tests/support/porcupine build -buildvcs=false; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
 find_compose() { _find COMPOSE _conda_tool docker-compose "$COMPOSE_VERSION"; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }

@@ -159,7 +159,7 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
 // commit, RocksDB has each record twice: in its batch and in its memtable. A key is also part of the records
 // of the log, the undo log and the indexes. A tombstone is in fewer indexes than a value.
 //
-// The numbers are measured at a primary. tests/redis/large_events_test.py checks them.
+// The numbers are measured at a primary. tests/pair/large_events_test.py checks them.
 uint64_t VersionMemoryBytes(uint64_t key_bytes, uint64_t value_bytes) {
   const uint64_t staged_bytes = 1200 + 3 * (key_bytes + value_bytes);
   const uint64_t committed_bytes = (value_bytes == 0 ? 11 : 15) * key_bytes + 5 * value_bytes;

@@ -21,7 +21,7 @@
 #include "services/common/check.h"
 #include "services/kv/redis/protocol/frames.h"
 #include "services/security/gate.h"
-#include "services/server/byte_stream.h"
+#include "services/server/net/byte_stream.h"
 
 namespace lamppost::kv::redis {
 

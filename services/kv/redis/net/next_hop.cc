@@ -12,7 +12,7 @@
 #include "services/common/log.h"
 #include "services/common/resolve_host.h"
 #include "services/kv/core/failover/options.h"
-#include "services/server/listener.h"
+#include "services/server/net/listener.h"
 
 namespace lamppost::kv::redis {
 namespace {

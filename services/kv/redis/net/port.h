@@ -44,8 +44,8 @@
 #include "services/kv/redis/net/sentinel_watch.h"
 #include "services/kv/redis/session/hub.h"
 #include "services/security/tls.h"
-#include "services/server/connection_guard.h"
-#include "services/server/handshake_thread.h"
+#include "services/server/limits/connection_guard.h"
+#include "services/server/net/handshake_thread.h"
 
 namespace lamppost::kv::redis {
 

@@ -26,7 +26,7 @@
 #include <utility>
 
 #include "services/common/host.h"
-#include "services/server/buffer_budget.h"
+#include "services/server/limits/buffer_budget.h"
 
 namespace lamppost::kv::redis {
 

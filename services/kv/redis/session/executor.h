@@ -25,7 +25,7 @@
 #include "services/kv/redis/commands/job.h"
 #include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/pause_watch.h"
-#include "services/server/worker_thread.h"
+#include "services/server/net/worker_thread.h"
 
 namespace lamppost::kv::redis {
 

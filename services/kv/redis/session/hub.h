@@ -16,7 +16,7 @@
 #include "services/kv/redis/session/replica_waits.h"
 #include "services/kv/redis/session/session_list.h"
 #include "services/kv/redis/session/statistics.h"
-#include "services/server/closing_log.h"
+#include "services/server/limits/closing_log.h"
 
 namespace lamppost::kv::redis {
 

@@ -16,7 +16,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/session/limits.h"
 #include "services/security/gate.h"
-#include "services/server/buffer_budget.h"
+#include "services/server/limits/buffer_budget.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::redis {

@@ -19,7 +19,7 @@
 
 namespace lamppost::kv {
 
-// All methods use raw bytes; see services/server/call_context.h.
+// All methods use raw bytes; see services/server/grpc/call_context.h.
 using RawAdminService = v1::AdminService::WithRawCallbackMethod_ListMembers<
     v1::AdminService::WithRawCallbackMethod_AddMember<v1::AdminService::WithRawCallbackMethod_RemoveMember<
         v1::AdminService::WithRawCallbackMethod_ListConflicts<

@@ -7,7 +7,7 @@
 #include "lamppost/kv/v1/faults.pb.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/links/faulty_outbox.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
 

@@ -15,7 +15,7 @@
 #include "services/common/address.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/server/calls/node_context.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
 

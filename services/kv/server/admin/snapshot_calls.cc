@@ -17,8 +17,8 @@
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/snapshot/snapshot_file.h"
-#include "services/server/call_context.h"
-#include "services/server/stream.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/grpc/stream.h"
 
 namespace lamppost::kv {
 namespace {

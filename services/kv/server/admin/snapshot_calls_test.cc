@@ -19,9 +19,9 @@
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/admin/admin_service.h"
 #include "services/kv/server/admin/member_admin.h"
-#include "services/kv/server/testing/driver_parts.h"
+#include "services/kv/driver/testing/driver_parts.h"
 #include "services/kv/snapshot/snapshot_file.h"
-#include "services/server/grpc_server.h"
+#include "services/server/grpc/grpc_server.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {

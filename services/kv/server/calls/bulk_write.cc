@@ -16,8 +16,8 @@
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/witness_record.h"
 #include "services/kv/server/codec/codec.h"
-#include "services/server/call_context.h"
-#include "services/server/stream.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/grpc/stream.h"
 
 namespace lamppost::kv {
 

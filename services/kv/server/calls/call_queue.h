@@ -15,7 +15,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "services/kv/server/calls/fair_queue.h"
-#include "services/server/worker_thread.h"
+#include "services/server/net/worker_thread.h"
 
 namespace lamppost::kv {
 

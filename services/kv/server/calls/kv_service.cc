@@ -24,7 +24,7 @@
 #include "services/kv/server/codec/collection_codec.h"
 #include "services/security/gate.h"
 #include "services/security/tls.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
 namespace {

@@ -35,12 +35,12 @@
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/watch.h"
 #include "services/kv/server/codec/codec.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
-// All methods use raw bytes; see services/server/call_context.h.
+// All methods use raw bytes; see services/server/grpc/call_context.h.
 using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::WithRawCallbackMethod_Get<
     v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
         v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<

@@ -19,7 +19,7 @@
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
-#include "services/kv/server/testing/driver_parts.h"
+#include "services/kv/driver/testing/driver_parts.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {

@@ -22,7 +22,7 @@
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/witness_record.h"
 #include "services/kv/server/codec/codec.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

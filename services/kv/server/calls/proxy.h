@@ -38,7 +38,7 @@
 #include "absl/synchronization/mutex.h"
 #include "grpcpp/grpcpp.h"
 #include "services/kv/core/failover/route.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
 

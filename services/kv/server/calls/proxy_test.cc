@@ -16,7 +16,7 @@
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
-#include "services/kv/server/testing/driver_parts.h"
+#include "services/kv/driver/testing/driver_parts.h"
 
 namespace lamppost::kv {
 namespace {

@@ -18,7 +18,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/codec/codec.h"
-#include "services/server/call_context.h"
+#include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
 

@@ -28,8 +28,8 @@
 #include "services/kv/server/calls/call_queue.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/shared_feed.h"
-#include "services/server/call_context.h"
-#include "services/server/stream.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/grpc/stream.h"
 
 namespace lamppost::kv {
 

@@ -12,7 +12,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/server/testing/driver_parts.h"
+#include "services/kv/driver/testing/driver_parts.h"
 
 namespace lamppost::kv {
 namespace {

@@ -7,7 +7,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/heartbeat_codec.h"
-#include "services/server/message_bytes.h"
+#include "services/server/grpc/message_bytes.h"
 
 namespace lamppost::kv {
 

@@ -6,7 +6,7 @@
 
 #include "grpcpp/generic/generic_stub.h"
 #include "services/kv/server/codec/heartbeat_codec.h"
-#include "services/server/message_bytes.h"
+#include "services/server/grpc/message_bytes.h"
 
 namespace lamppost::kv {
 

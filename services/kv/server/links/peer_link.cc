@@ -17,7 +17,7 @@
 #include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/slices.h"
 #include "services/security/tls.h"
-#include "services/server/message_bytes.h"
+#include "services/server/grpc/message_bytes.h"
 #include "third_party/compat/grpc.h"
 
 namespace lamppost::kv {

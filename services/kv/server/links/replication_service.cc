@@ -16,7 +16,7 @@
 #include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/peer_link.h"
 #include "services/kv/server/links/slices.h"
-#include "services/server/stream.h"
+#include "services/server/grpc/stream.h"
 
 namespace lamppost::kv {
 

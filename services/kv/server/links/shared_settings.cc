@@ -8,7 +8,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
-#include "services/server/message_bytes.h"
+#include "services/server/grpc/message_bytes.h"
 
 namespace lamppost::kv {
 namespace {

@@ -8,7 +8,7 @@
 #include <string>
 #include <utility>
 
-#include "services/server/metrics.h"
+#include "services/server/monitoring/metrics.h"
 
 namespace lamppost::kv {
 

@@ -15,8 +15,8 @@
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/monitoring/lag_watch.h"
-#include "services/server/coalesced_request.h"
-#include "services/server/metrics.h"
+#include "services/server/monitoring/coalesced_request.h"
+#include "services/server/monitoring/metrics.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {

@@ -27,8 +27,8 @@
 #include "services/rpc/server/function_service.h"
 #include "services/rpc/server/testing/fake_functions.h"
 #include "services/rpc/server/testing/gated_store.h"
-#include "services/server/call_context.h"
-#include "services/server/grpc_server.h"
+#include "services/server/grpc/call_context.h"
+#include "services/server/grpc/grpc_server.h"
 
 namespace lamppost::rpc::testing {
 

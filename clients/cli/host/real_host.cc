@@ -1,0 +1,333 @@
+#include "clients/cli/host/real_host.h"
+
+#include <fcntl.h>
+#include <ifaddrs.h>
+#include <netdb.h>
+#include <pwd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdlib>
+#include <cstring>
+#include <filesystem>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
+#include "absl/time/clock.h"
+#include "clients/cli/cluster/verdict.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/program.h"
+#include "clients/cli/io/terminal.h"
+#include "clients/cli/setup/settings.h"
+#include "clients/cpp/admin_client.h"
+#include "clients/cpp/resolver.h"
+#include "services/common/error.h"
+#include "services/common/host.h"
+#include "services/common/reasons.h"
+#include "services/kv/snapshot/backup_folder.h"
+#include "services/kv/snapshot/restore.h"
+#include "services/security/tls.h"
+
+namespace lamppost::cli {
+namespace {
+
+constexpr char kServiceUser[] = "lamppost";
+constexpr int64_t kAnswerTimeoutMs = 5'000;
+constexpr int64_t kStartTimeoutMs = 60'000;
+
+enum class Patience { kNone, kWaitForStart };
+
+absl::StatusOr<client::ClientOptions> AdminOptions(const Address& address, const security::Secret& secret,
+                                                   Patience patience) {
+  // A server with several secrets shows clients the certificate of the last one.
+  security::Secrets trusted = security::ReadSecretFile(kSecretPath).value_or(security::Secrets());
+  trusted.push_back(secret);
+  const absl::StatusOr<std::string> authorities = security::AuthoritiesOf(trusted);
+  if (!authorities.ok()) return authorities.status();
+  security::ClientMaterial material;
+  material.authorities = *authorities;
+  client::ClientOptions options;
+  options.credentials =
+      security::MakeClientCredentials(material, secret.AdminToken(), security::ServerCheck::kHost);
+  options.nodes = {address};
+  options.timeout_ms = patience == Patience::kWaitForStart ? kStartTimeoutMs : kAnswerTimeoutMs;
+  options.retry.attempts_max = patience == Patience::kWaitForStart ? 1000 : 3;
+  options.retry.backoff_max_ms = 250;
+  options.retry.budget_tokens_max = client::kNoRetryBudget;
+  return options;
+}
+
+absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security::Secret& secret,
+                                          Patience patience) {
+  const absl::StatusOr<client::ClientOptions> options = AdminOptions(address, secret, patience);
+  if (!options.ok()) return options.status();
+  const client::Result<kv::v1::StatusResponse> result = client::Client(*options).Status();
+  if (!result.ok()) return result.status;
+  const kv::v1::StatusResponse& status = result.response;
+  ServerFacts facts = {.id = status.node_id(),
+                       .serves_redis = status.has_redis(),
+                       .has_witness = status.pair().has_witness(),
+                       .witness_url = status.pair().witness().url(),
+                       .is_pair = status.has_pair(),
+                       .cluster_id = status.cluster_id(),
+                       .is_primary = status.pair().primary() == status.node_id(),
+                       .is_new = status.has_pair() && status.pair().epoch() == 0 && !status.filling(),
+                       .serves_alone = ServesAlone(status),
+                       .has_deleted_files = status.files_deleted()};
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    if (peer.health() != kv::v1::HEALTH_UNREACHABLE) facts.reached_peers.insert(peer.node_id());
+    facts.peers.insert(peer.node_id());
+  }
+  return facts;
+}
+
+client::IpAddresses OwnAddresses() {
+  client::IpAddresses addresses;
+  ifaddrs* interfaces = nullptr;
+  if (getifaddrs(&interfaces) != 0) return addresses;
+  for (const ifaddrs* each = interfaces; each != nullptr; each = each->ifa_next) {
+    if (each->ifa_addr == nullptr) continue;
+    const socklen_t size = each->ifa_addr->sa_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
+    char ip[NI_MAXHOST];
+    if (getnameinfo(each->ifa_addr, size, ip, sizeof ip, nullptr, 0, NI_NUMERICHOST) == 0)
+      addresses.insert(ip);
+  }
+  freeifaddrs(interfaces);
+  return addresses;
+}
+
+// Returns 0 or errno.
+int TryToConnect(const std::string& ip, int port) {
+  addrinfo hints = {};
+  hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* info = nullptr;
+  if (getaddrinfo(ip.c_str(), absl::StrCat(port).c_str(), &hints, &info) != 0) return EINVAL;
+  const int fd = socket(info->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const timeval limit{kAnswerTimeoutMs / 1000, 0};
+  const bool is_connected = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) == 0 &&
+                            connect(fd, info->ai_addr, info->ai_addrlen) == 0;
+  const int error = is_connected ? 0 : errno;
+  if (fd >= 0) close(fd);
+  freeaddrinfo(info);
+  return error == EINPROGRESS ? ETIMEDOUT : error;
+}
+
+class RealSetupHost : public SetupHost {
+ public:
+  explicit RealSetupHost(Context* context) : context_(context) {}
+
+  std::optional<std::string> Read(const std::string& path) override {
+    std::error_code error;
+    if (!std::filesystem::exists(path, error)) return std::nullopt;
+    return ReadFile(path).value_or("");
+  }
+
+  std::vector<std::string> List(const std::string& folder) override {
+    std::vector<std::string> names;
+    std::error_code error;
+    for (const auto& entry : std::filesystem::directory_iterator(folder, error))
+      names.push_back(entry.path().filename().string());
+    return names;
+  }
+
+  absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) override {
+    std::error_code error;
+    if (!std::filesystem::is_regular_file(path, error)) return absl::NotFoundError("there is no such file");
+    const absl::StatusOr<kv::SnapshotFacts> facts = kv::VerifySnapshotFile(path);
+    if (!facts.ok()) return facts.status();
+    const kv::SnapshotHeader& header = facts->header;
+    return BackupFacts{absl::FromUnixMillis(static_cast<int64_t>(header.created_unix_ms)),
+                       facts->visible_keys, header.state.shape == kv::Shape::kPair, header.users,
+                       header.state.cluster_id.ToHex()};
+  }
+
+  std::string NewestBackup(const std::string& node_id) override {
+    const std::vector<std::string> paths = kv::BackupsWithKeys(kBackupFolder, node_id);
+    return paths.empty() ? "" : paths.front();
+  }
+
+  bool HasAddress(const std::string& host) override {
+    const client::IpAddresses own = OwnAddresses();
+    for (const std::string& ip : client::LookUpHost(host)) {
+      if (IsLoopback(ip) || own.contains(ip)) return true;
+    }
+    return false;
+  }
+
+  absl::Status CheckPortIsFree(int port) override {
+    return ProbePort({AddressScheme::kNone, "0.0.0.0", port});
+  }
+
+  absl::StatusOr<bool> IsListening(const Address& address) override {
+    absl::StatusOr<bool> result = absl::NotFoundError("its name is unknown");
+    for (const std::string& ip : client::LookUpHost(address.host)) {
+      const int error = TryToConnect(ip, address.port);
+      if (error == 0) return true;
+      if (error == ECONNREFUSED) result = false;
+      if (!result.ok()) result = absl::UnavailableError(std::strerror(error));
+    }
+    return result;
+  }
+
+  absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) override {
+    return FactsOfServer(address, secret, Patience::kNone);
+  }
+
+  absl::StatusOr<std::string> AskUserForSecret() override {
+    const std::string& path = context_->arguments().setup.secret_file;
+    const bool is_typed = path == "-" && context_->io().in_kind == InputKind::kTerminal;
+    return path.empty() || is_typed ? AskUser("secret") : ReadInput(path, context_->io().in);
+  }
+
+  absl::StatusOr<std::string> AskUserForPassword() override {
+    if (const char* password = std::getenv("REDISCLI_AUTH")) return std::string(password);
+    return AskUser("application's password");
+  }
+
+  absl::Status Confirm(const std::string& lines) override {
+    const Io& io = context_->io();
+    *io.err << lines << std::flush;
+    if (context_->arguments().setup.is_confirmed || context_->arguments().restore.is_confirmed)
+      return absl::OkStatus();
+    if (io.in_kind != InputKind::kTerminal) return Refusal("confirm this with --yes");
+    *io.err << "Type yes to go on: " << std::flush;
+    std::string typed;
+    std::getline(*io.in, typed);
+    absl::StripAsciiWhitespace(&typed);
+    return typed == "yes" || typed == "y" ? absl::OkStatus() : Refusal("the answer was not yes");
+  }
+
+ private:
+  // Reads a line from stdin. A terminal does not show it.
+  absl::StatusOr<std::string> AskUser(absl::string_view what) {
+    const Io& io = context_->io();
+    std::optional<std::string> line;
+    if (io.in_kind == InputKind::kTerminal) {
+      line = ReadHiddenLine(io.in_fd, absl::StrCat("Paste the ", what, " (it stays hidden): "), io.err);
+    } else if (!std::getline(*io.in, line.emplace())) {
+      line.reset();
+    }
+    if (!line) return absl::InvalidArgumentError(absl::StrCat("expected the ", what, " on stdin"));
+    return std::string(absl::StripSuffix(*line, "\r"));
+  }
+
+  Context* const context_;
+};
+
+// The file has its final owner and mode before it gets its name.
+absl::Status InstallFile(const SetupFile& file, const passwd& service) {
+  using Reader = SetupFile::Reader;
+  std::string temporary = file.path + ".XXXXXX";
+  const int fd = mkostemp(temporary.data(), O_CLOEXEC);
+  // The group gets no rights, because applications join it for the Unix socket.
+  const bool is_written =
+      fd >= 0 && write(fd, file.text.data(), file.text.size()) == static_cast<ssize_t>(file.text.size()) &&
+      fchown(fd, file.reader == Reader::kService ? service.pw_uid : 0, 0) == 0 &&
+      fchmod(fd, file.reader == Reader::kEveryone ? 0644 : 0600) == 0 && fsync(fd) == 0 &&
+      rename(temporary.c_str(), file.path.c_str()) == 0 && syncfs(fd) == 0;
+  const std::string reason = std::strerror(errno);
+  if (fd >= 0) close(fd);
+  if (is_written) return absl::OkStatus();
+  unlink(temporary.c_str());
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+      absl::StrCat("cannot write ", file.path, ": ", reason, "; correct that, and run this command again"));
+}
+
+// The archive does not bring these folders, and the service must be able to enter them with any umask.
+void CreateFolder(const char* path) {
+  if (mkdir(path, 0755) == 0) chmod(path, 0755);
+}
+
+// Neither call has an effect if it is repeated after an interruption between them.
+absl::Status ReplaceMember(const Server& self, const Server& replaced, const security::Secret& secret) {
+  const absl::StatusOr<client::ClientOptions> options =
+      AdminOptions(self.LocalAddress(), secret, Patience::kNone);
+  if (!options.ok()) return options.status();
+  client::AdminClient client(*options);
+  absl::Status status = client.RemoveMember(replaced.id, client::Force::kNo).status;
+  if (status.ok()) status = client.AddMember(replaced.address.Url(Transport::kTls), replaced.id).status;
+  if (status.ok()) return status;
+  return WithMessage(status, absl::StrCat("cannot replace ", replaced.id, ": ", status.message(),
+                                          "; correct that, and run this command again"));
+}
+
+absl::Status RestoreInto(const std::string& directory, const Server& self, const DataExchange& data) {
+  std::error_code ignored;
+  std::filesystem::remove_all(directory, ignored);  // Of an interrupted run.
+  const kv::RestorePlan plan = {data.backup, directory, self.id, data.cluster,
+                                std::max<uint64_t>(RandomNumber(), 1)};
+  if (absl::Status status = kv::RestoreDirectory(plan).status(); !status.ok()) return status;
+  const SetupFile predecessors = {absl::StrCat(directory, "/", kv::kPredecessorsFile),
+                                  absl::StrJoin(data.predecessors, "\n") + "\n", SetupFile::Reader::kService};
+  if (absl::Status status = InstallFile(predecessors, *getpwnam(kServiceUser)); !status.ok()) return status;
+  return RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), directory});
+}
+
+// The node serves until the restored store is complete. If its host restarts between the two renamings, the
+// node starts without data, and copies that of its peer.
+absl::StatusOr<std::string> ExchangeData(const Server& self, const DataExchange& data) {
+  CreateFolder(kDataFolder);
+  const std::string restored = data.directory + ".restoring";
+  absl::Status status = data.backup.empty() ? absl::OkStatus() : RestoreInto(restored, self, data);
+  if (status.ok()) status = RunToItsEnd({"systemctl", "stop", self.Unit()});
+  if (!status.ok()) return status;
+  std::string former;
+  std::error_code error;
+  if (std::filesystem::exists(data.directory, error)) {
+    former = absl::StrCat(data.directory,
+                          absl::FormatTime(".before-%Y-%m-%dT%H%M%E3SZ", absl::Now(), absl::UTCTimeZone()));
+    status = RenameDurably(data.directory, former);
+  }
+  if (status.ok() && !data.backup.empty()) status = RenameDurably(restored, data.directory);
+  if (status.ok()) return former;
+  return WithMessage(status, absl::StrCat(status.message(), "; ", self.id,
+                                          " is stopped. Correct that, and run this command again"));
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<SetupHost>> OpenRealHost(Context* context) {
+  if (geteuid() != 0) return Refusal("this command changes a service; run it as root, or with sudo");
+  if (getpwnam(kServiceUser) == nullptr || access("/run/systemd/system", F_OK) != 0)
+    return Refusal("this command needs systemd and the installed package; see docs/pair/packages.md");
+  return std::make_unique<RealSetupHost>(context);
+}
+
+absl::StatusOr<std::string> Install(const HostChanges& changes, const security::Secret& secret) {
+  if (changes.replaced) {
+    if (absl::Status status = ReplaceMember(changes.self, *changes.replaced, secret); !status.ok())
+      return status;
+  }
+  for (const SetupFile& file : changes.files) {
+    CreateFolder(std::filesystem::path(file.path).parent_path().c_str());
+    if (absl::Status status = InstallFile(file, *getpwnam(kServiceUser)); !status.ok()) return status;
+  }
+  return changes.data ? ExchangeData(changes.self, *changes.data) : std::string();
+}
+
+// A running witness needs a moment to load a further secret, so this uses the first one.
+absl::Status StartUnits(const HostChanges& changes) {
+  const absl::StatusOr<security::Secrets> secrets = security::ReadSecretFile(kSecretPath);
+  absl::Status status = secrets.status();
+  for (const std::vector<std::string>& command : changes.commands) {
+    if (status.ok()) status = RunToItsEnd(command);
+  }
+  if (status.ok())
+    status = FactsOfServer(changes.self.LocalAddress(), secrets->front(), Patience::kWaitForStart).status();
+  if (status.ok()) return status;
+  return absl::UnavailableError(absl::StrCat("the files are written, but the server does not run (",
+                                             status.message(), "); read 'journalctl -u ", changes.self.Unit(),
+                                             "', and run 'lamppost setup'"));
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,205 @@
+"""Runs the code of docs/pair/recipes.md, and checks what that page says about expiries and WATCH_TOO_OLD."""
+
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import queue
+import re
+import subprocess
+import threading
+import unittest
+
+import lamppost
+
+from tests.support.nodes import PROGRAMS, SAFE, TIMEOUT_S, Node, cluster, start, temporary_folder, wait_for
+from tests.support.servers import NodeWithRoles, wait_until_in_sync
+
+PAGE = pathlib.Path("docs/pair/recipes.md").read_text()
+FILES = dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```$", PAGE))
+
+
+def load(name, *functions):
+    """Returns functions of one of the page's files."""
+    names = {}
+    exec(compile(FILES[name], name, "exec"), names)
+    return [names[function] for function in functions]
+
+
+class Resignation(Exception):
+    pass
+
+
+class PairTest(unittest.TestCase):
+    """The tests of a class share a pair."""
+
+    has_witness = True
+
+    @classmethod
+    def setUpClass(cls):
+        options = ["--pair"]
+        if cls.has_witness:
+            witness = cls.enterClassContext(Node("W", "--as-witness"))
+            start(witness)
+            options = ["--witness", witness.address]
+        cls.nodes = cls.enterClassContext(cluster("AB", *options, "--tombstone-retention", "1ms", kind=NodeWithRoles))
+        cls.addresses = ",".join(node.address for node in cls.nodes)
+
+    def setUp(self):
+        self.nodes[0].cli("health", "--wait", "1m", exit_codes=[SAFE])
+        self.pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(8))
+        self.client = self.enterContext(lamppost.Client(self.addresses, timeout_s=TIMEOUT_S))
+
+    def next_of(self, iterator):
+        return self.pool.submit(next, iterator).result(TIMEOUT_S)
+
+    def skip_to(self, expected, iterator):
+        """Returns the earlier items."""
+        return list(iter(lambda: self.next_of(iterator), expected))
+
+    @contextlib.contextmanager
+    def without_primary(self):
+        primary = wait_until_in_sync(*self.nodes)
+        primary.kill()
+        try:
+            yield
+        finally:
+            start(primary)
+
+
+class RecipesTest(PairTest):
+    def test_each_block_of_the_page_has_a_test(self):
+        self.assertEqual(PAGE.count("```"), 2 * len(FILES))
+        for name in FILES:
+            self.assertIn(f'"{name}"', pathlib.Path(__file__).read_text())
+
+    def test_one_host_finishes_the_job_of_each_day(self):
+        folder = self.enterContext(temporary_folder())
+        (folder / "nightly.sh").write_text(FILES["nightly.sh"])
+        programs = {"report": "echo run >>runs; [ $(wc -l <runs) != 1 ]", "date": "cat today"}  # The first run fails.
+        for name, text in programs.items():
+            (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+            (folder / name).chmod(0o755)
+        environment = {"LAMPPOST_NODE": self.addresses,
+                       "PATH": f"{folder}:{os.path.dirname(PROGRAMS.cli)}:{os.environ['PATH']}"}
+
+        def run_host(_):
+            return subprocess.run(FILES["cron.sh"], shell=True, cwd=folder, env=environment, timeout=TIMEOUT_S,
+                                  check=False).returncode
+
+        for today, exit_codes, runs in ("2030-01-01", [1, 0, 0], 2), ("2030-01-02", [0, 0, 0], 3):
+            (folder / "today").write_text(today)
+            self.assertCountEqual(self.pool.map(run_host, range(3)), exit_codes)
+            self.assertEqual((folder / "runs").read_text(), "run\n" * runs)
+            self.assertEqual(self.client.get("nightly-report/done"), today)
+
+    def test_observers_follow_the_leader(self):
+        lead, observe = load("leader.py", "lead", "observe")
+        steps = queue.Queue()
+
+        def work(lock):
+            steps.get(timeout=TIMEOUT_S)(lock)
+
+        def resign(_lock):
+            raise Resignation
+
+        def lose_lock(lock):
+            self.client.delete("scheduler")
+            self.client.write({"plan": "late"}, guard=lock)
+
+        self.client.put("scheduler-settings", "no lock")
+        leaders = observe(self.client)
+        first = self.pool.submit(lead, self.client, "first:80", work)
+        self.assertEqual(self.next_of(leaders), "first:80")
+        steps.put(lose_lock)
+        second = self.pool.submit(lead, self.client, "second:80", work)
+        steps.put(resign)
+        steps.put(resign)
+        self.assertIsInstance(first.exception(TIMEOUT_S), Resignation)
+        self.assertIsInstance(second.exception(TIMEOUT_S), Resignation)
+        self.skip_to(None, leaders)
+        third = self.pool.submit(lead, self.client, "third:80", work)
+        self.skip_to("third:80", leaders)
+        steps.put(resign)
+        self.assertIsInstance(third.exception(TIMEOUT_S), Resignation)
+        self.assertIsNone(self.next_of(leaders))
+
+    def test_a_guard_refuses_a_former_holder(self):
+        [publish] = load("guarded.py", "publish")
+        tokens = []
+
+        def build(token):
+            tokens.append(token)
+            return {"page": "new"}
+
+        def build_too_slowly(token):
+            tokens.append(token)
+            self.client.delete("catalog")
+            publish(self.client, build)
+            return {"page": "old"}
+
+        self.assertRaises(lamppost.LockLost, publish, self.client, build_too_slowly)
+        self.assertEqual(self.client.get("page"), "new")
+        self.assertLess(*tokens)
+
+    def test_each_transfer_runs_once(self):
+        [transfer] = load("transfer.py", "transfer")
+        self.client.write({"alice": "20", "bob": "0"})
+        list(self.pool.map(lambda number: transfer(self.client, number // 2, "alice", "bob", 2), range(20)))
+        self.assertRaises(ValueError, transfer, self.client, "overdraft", "alice", "bob", 1)
+        self.assertRaises(ValueError, transfer, self.client, "circle", "bob", "bob", 1)
+        self.assertEqual([self.client.get("alice"), self.client.get("bob")], ["0", "20"])
+
+    def test_the_registry_lists_the_living_instances(self):
+        register, instances = load("registry.py", "register", "instances")
+        stopping = threading.Event()
+        self.addCleanup(stopping.set)
+        living = self.pool.submit(register, self.client, "web", "living:80", stopping)
+        with lamppost.Client(self.addresses) as dying:
+            self.pool.submit(register, dying, "web", "dying:80", stopping, ttl_s=1)
+            wait_for("both instances", lambda: instances(self.client, "web") == ["dying:80", "living:80"])
+        wait_for("the expiry", lambda: instances(self.client, "web") == ["living:80"])
+        stopping.set()
+        living.result(TIMEOUT_S)
+        self.assertEqual(instances(self.client, "web"), [])
+
+    def test_the_copy_follows_a_fail_over_and_an_expiry(self):
+        [copies] = load("settings.py", "copies")
+        settings = copies(self.client, "settings/")
+        self.assertEqual(self.next_of(settings), {})
+        self.client.write({"settings/host": "old", "settings/port": "1"})
+        self.assertEqual(self.next_of(settings), {"settings/host": "old", "settings/port": "1"})
+        with self.without_primary():
+            self.client.write({"settings/host": "new", "settings/port": None})
+            self.skip_to({"settings/host": "new"}, settings)
+            self.client.expire("settings/host", 0.1)
+            self.skip_to({}, settings)
+
+    def test_the_copy_starts_again_after_it_has_missed_a_deletion(self):
+        [copies] = load("settings.py", "copies")
+        self.client.write({"flags/old": "1", "flags/kept": "1"})
+        session = lamppost.Session()
+        list(self.client.scan("flags/", session=session))
+        settings = copies(self.client, "flags/")
+        self.assertEqual(self.next_of(settings), {"flags/old": "1", "flags/kept": "1"})
+        with self.without_primary():  # Breaks the stream, and the watch does not resume before the next read.
+            pass
+        self.client.delete("flags/old")
+        for node in self.nodes:
+            wait_for("the node to forget it", lambda: "tombstones" not in node.post("lamppost.kv.v1.KvService/Status"))
+        with self.assertRaises(lamppost.Error) as caught:
+            next(self.client.watch("flags/", since=session))
+        self.assertEqual(caught.exception.reason, "WATCH_TOO_OLD")
+        self.skip_to({"flags/kept": "1"}, settings)
+
+
+class WithoutWitnessTest(PairTest):
+    has_witness = False
+
+    def test_only_a_scan_shows_an_expiry_while_a_node_is_down(self):
+        with self.without_primary():
+            self.client.put("instance", "x", ttl_s=0.1)
+            changes = self.client.watch()
+            wait_for("the expiry", lambda: not list(self.client.scan()))
+            self.assertEqual(list(self.client.watch(timeout_s=2)), [])
+        self.assertEqual([(entry.key, entry.value) for entry in self.next_of(changes)], [("instance", None)])
