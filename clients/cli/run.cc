@@ -10,11 +10,11 @@
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/functions/commands.h"
-#include "clients/cli/keys/commands.h"
-#include "clients/cli/security/commands.h"
-#include "clients/cli/recovery/commands.h"
 #include "clients/cli/host/commands.h"
+#include "clients/cli/keys/commands.h"
 #include "clients/cli/lock/commands.h"
+#include "clients/cli/recovery/commands.h"
+#include "clients/cli/security/commands.h"
 #include "clients/cli/visual/commands.h"
 
 namespace lamppost::cli {

@@ -5,8 +5,8 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
-#include "clients/cli/recovery/rescued_value.h"
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/recovery/rescued_value.h"
 #include "services/common/text.h"
 
 namespace lamppost::cli {

@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "clients/cli/recovery/readable_store.h"
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/recovery/readable_store.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 
 namespace lamppost::cli {

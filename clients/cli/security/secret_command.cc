@@ -3,10 +3,10 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
-#include "clients/cli/security/commands.h"
-#include "clients/cli/security/tls_command.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/security/commands.h"
+#include "clients/cli/security/tls_command.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/security/secret.h"

@@ -32,8 +32,8 @@
 #include "lamppost/clock/v1/clock.pb.h"
 #include "services/clock/clock.h"
 #include "services/security/gate.h"
-#include "services/server/limits/connection_guard.h"
 #include "services/server/grpc/message_bytes.h"
+#include "services/server/limits/connection_guard.h"
 #include "services/server/limits/unread_answers.h"
 
 namespace lamppost {

@@ -18,10 +18,10 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
-#include "services/server/net/byte_stream.h"
 #include "services/server/grpc/frame_meter.h"
-#include "services/server/net/handshake_thread.h"
 #include "services/server/limits/network_turns.h"
+#include "services/server/net/byte_stream.h"
+#include "services/server/net/handshake_thread.h"
 
 namespace lamppost {
 namespace {

@@ -21,12 +21,12 @@
 #include "absl/synchronization/mutex.h"
 #include "services/common/address.h"
 #include "services/security/tls.h"
-#include "services/server/limits/connection_guard.h"
-#include "services/server/http/http_gateway.h"
-#include "services/server/net/listener.h"
 #include "services/server/grpc/plain_text_refusal.h"
 #include "services/server/grpc/standard_services.h"
+#include "services/server/http/http_gateway.h"
+#include "services/server/limits/connection_guard.h"
 #include "services/server/limits/unread_answers.h"
+#include "services/server/net/listener.h"
 
 namespace lamppost {
 

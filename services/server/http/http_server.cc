@@ -33,9 +33,9 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
+#include "services/server/http/object_scanner.h"
 #include "services/server/net/byte_stream.h"
 #include "services/server/net/handshake_thread.h"
-#include "services/server/http/object_scanner.h"
 
 namespace lamppost {
 

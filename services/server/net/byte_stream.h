@@ -21,8 +21,8 @@
 #include "absl/time/clock.h"
 #include "services/security/chain.h"
 #include "services/security/tls_screen.h"
-#include "services/server/net/handshake_thread.h"
 #include "services/server/limits/network_turns.h"
+#include "services/server/net/handshake_thread.h"
 
 namespace lamppost {
 

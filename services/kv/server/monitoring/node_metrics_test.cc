@@ -11,8 +11,8 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/node/raw_node.h"
-#include "services/kv/server/monitoring/lag_watch.h"
 #include "services/kv/driver/testing/driver_parts.h"
+#include "services/kv/server/monitoring/lag_watch.h"
 #include "services/server/testing/families_text.h"
 #include "services/storage/testing/memory_storage.h"
 
