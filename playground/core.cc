@@ -1,4 +1,4 @@
-// The WebAssembly side of the playground: runs the commands of golden scripts on the production replicas, and
+// The WebAssembly side of the playground: runs the commands of golden scripts on the production replicators, and
 // answers with states and drawings. core.js is the other side.
 #include <unistd.h>
 
@@ -52,16 +52,16 @@ class ObservedScript : public kv::testing::Script {
   int64_t latest_us() const { return latest_us_; }
 
   std::string StateJson() {
-    std::vector<std::string> replicas;
+    std::vector<std::string> details;
     Json state = {{"nowMs", cluster().now_ms()}, {"hasSession", has_session()}, {"nodes", Json::array()}};
     for (NodeIndex node = 0; node < cluster().size(); ++node) {
       state["nodes"].push_back({{"id", Id(node)}, {"faults", FaultsJson(node)}, {"mayRead", MayRead(node)}});
       const auto data = cluster().disk(node).Scan(kv::Space::kData, "", "");
-      replicas.push_back(cluster().IsUp(node) ? NodeJson(cluster().replica(node), cluster().counter(node),
+      details.push_back(cluster().IsUp(node) ? NodeJson(cluster().replicator(node), cluster().counter(node),
                                                          data.get(), cluster().WallMs(node))
                                               : "null");
     }
-    return absl::StrCat("[", Dump(state), ",[", absl::StrJoin(replicas, ","), "]]");
+    return absl::StrCat("[", Dump(state), ",[", absl::StrJoin(details, ","), "]]");
   }
 
   std::string WireJson() {
@@ -216,7 +216,7 @@ class ObservedScript : public kv::testing::Script {
       return std::any_of(events_.begin() + group_start_, events_.end(), is_wanted);
     };
     if (!has([](const Event& event) { return !event.is_quiet; })) return;
-    // Replica::Begin takes at most one number that is neither a write nor a message.
+    // Replicator::Begin takes at most one number that is neither a write nor a message.
     const uint64_t first = counter_before + 1;
     const bool is_sent =
         std::any_of(output.messages.begin(), output.messages.end(), [first](const kv::OutgoingMessage& each) {

@@ -144,8 +144,8 @@ export class Timeline {
   }
 
   state() {
-    const [state, replicas] = this.core.ask('state');
-    return { ...state, nodes: state.nodes.map((node, i) => ({ ...node, ...replicas[i] })) };
+    const [state, details] = this.core.ask('state');
+    return { ...state, nodes: state.nodes.map((node, i) => ({ ...node, ...details[i] })) };
   }
 
   // Returns {nowMs, messages}. Only messages with a client's write have a `detail`.

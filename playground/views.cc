@@ -193,9 +193,9 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
   return written;
 }
 
-std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
+std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
   Json node = {{"unixMs", unix_ms}, {"entries", Json::array()}, {"conflicts", Json::array()}};
-  kv::RecordDecoder decoder(&replica.data_state().dictionary);
+  kv::RecordDecoder decoder(&replicator.data_state().dictionary);
   Versions versions;
   for (; data->Valid(); data->Next()) {
     const std::string key(data->key());
@@ -213,21 +213,21 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
   }
   Json& status = node["status"];
   status["clock"]["counter"] = absl::StrCat(counter);
-  status["keys"] = replica.data_state().keys;
-  status["contentHash"] = ToHex(replica.data_state().hash.Total());
+  status["keys"] = replicator.data_state().keys;
+  status["contentHash"] = ToHex(replicator.data_state().hash.Total());
   constexpr const char* kStates[] = {"NODE_STATE_SERVING", "NODE_STATE_DECIDING", "NODE_STATE_FILLING",
                                      "NODE_STATE_NOT_A_MEMBER"};
-  status["state"] = kStates[static_cast<int>(replica.readiness())];
+  status["state"] = kStates[static_cast<int>(replicator.readiness())];
   status["clockKind"] =
-      replica.options().clock == kv::ClockKind::kHybrid ? "CLOCK_KIND_HYBRID" : "CLOCK_KIND_LOGICAL";
-  status["stable"] = replica.Stable();
-  status["incarnationNumber"] = replica.IsIncarnationDecided() ? replica.me().incarnation_number() : 0;
-  if (const auto refusal = replica.WriteRefusal())
+      replicator.options().clock == kv::ClockKind::kHybrid ? "CLOCK_KIND_HYBRID" : "CLOCK_KIND_LOGICAL";
+  status["stable"] = replicator.Stable();
+  status["incarnationNumber"] = replicator.IsIncarnationDecided() ? replicator.me().incarnation_number() : 0;
+  if (const auto refusal = replicator.WriteRefusal())
     status["writeRefusal"] = absl::StrCat("WRITE_REFUSAL_", ErrorReason(*refusal));
-  for (const auto& [origin, known] : replica.LastWrites()) {
+  for (const auto& [origin, known] : replicator.LastWrites()) {
     status["versionVector"].push_back({{"origin", OriginJson(origin)}, {"counter", absl::StrCat(known)}});
   }
-  for (const kv::Peer& peer : replica.peers()) {
+  for (const kv::Peer& peer : replicator.peers()) {
     if (!peer.is_retired()) status["peers"].push_back(PeerJson(peer, versions, unix_ms));
   }
   return node.dump(-1, ' ', false, Json::error_handler_t::replace);

@@ -1,4 +1,4 @@
-// Describes replicas for the page and its diagram. The playground and the simulator share these functions.
+// Describes replicators for the page and its diagram. The playground and the simulator share these functions.
 // Pure.
 #ifndef LAMPPOST_PLAYGROUND_VIEWS_H_
 #define LAMPPOST_PLAYGROUND_VIEWS_H_
@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clients/diagram/event.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 namespace lamppost::playground {
 
@@ -24,7 +24,7 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
 // Returns a running node as JSON: {"status", "entries": [[key, entry]…], "conflicts"}, with the parts that
 // clients/console/state.js reads. `counter`: of its clock. `data`: a cursor over all of Space::kData.
 // unix_ms: the node's wall clock.
-std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms);
+std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cursor* data, uint64_t unix_ms);
 
 }  // namespace lamppost::playground
 

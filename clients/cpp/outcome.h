@@ -12,7 +12,7 @@ enum class Outcome {
   kDone,     // A server has answered: the call has taken effect.
   kFailed,   // The call has not taken effect and will not.
   kUnknown,  // The write may have taken effect, or may still do so. Retry with its request id to find out.
-  kPending,  // The write is done at one node, but not known to be at the requested number of replicas.
+  kPending,  // The write is done at one node, but not known to be at the requested number of members.
 };
 
 // "done", "failed", "unknown" or "pending".

@@ -5,7 +5,7 @@
 //
 // No counter leaves the process before a limit above it is durable, and a restart continues from that limit,
 // so no counter is issued twice (CommitPipeline explains one exception). The owner makes the limit durable
-// (Replica puts it into its batches); the clock itself does no I/O.
+// (Replicator puts it into its batches); the clock itself does no I/O.
 //
 // Counters only grow, so a forged counter does lasting damage: a cluster that has adopted it can never go
 // back. A node therefore lets only members that it has contacted itself raise its clock without limit. A

@@ -1,4 +1,4 @@
-// Assertions that stay on in release builds. A replica with broken state must stop before it writes or sends
+// Assertions that stay on in release builds. A node with broken state must stop before it writes or sends
 // anything else.
 //
 // Assert only a guarantee of the program's own code: the `REQUIRES:` of a function, or an invariant.

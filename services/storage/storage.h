@@ -18,7 +18,7 @@
 
 namespace lamppost::kv {
 
-// The store as the replica sees it: ordered spaces of keys and values. The replica reads directly and hands
+// The store as the replicator sees it: ordered spaces of keys and values. The replicator reads directly and hands
 // out its writes as batches, which its driver commits.
 //
 // Reads are thread-safe.

@@ -17,8 +17,8 @@
 #include "services/kv/snapshot/testing/sample.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/log_writer.h"
-#include "tests/fuzz/replica_driver.h"
-#include "tests/fuzz/replica_steps.h"
+#include "tests/fuzz/replicator_driver.h"
+#include "tests/fuzz/replicator_steps.h"
 #include "tests/fuzz/seeds.h"
 #include "tests/fuzz/stored_changes.h"
 #include "tests/fuzz/sync_input.h"
@@ -76,12 +76,12 @@ kv::SyncAnswer AnswerOf(const Origin& origin, uint64_t counter) {
   return answer;
 }
 
-// The incarnation that a replica with the options ReplicaDriver::WithPeers chooses. It is the same in each
+// The incarnation that a replicator with the options ReplicatorDriver::WithPeers chooses. It is the same in each
 // run.
 uint64_t FirstIncarnation() {
-  ReplicaDriver driver(ReplicaDriver::WithPeers());
+  ReplicatorDriver driver(ReplicatorDriver::WithPeers());
   driver.Advance(5000);
-  return driver.replica()->me().incarnation;
+  return driver.replicator()->me().incarnation;
 }
 
 // A push from A to the node under test: a value with a request id, and a tombstone.
@@ -133,7 +133,7 @@ kv::SyncMessage Chunk() {
   return message;
 }
 
-// Connects both peers, and waits until the replica has chosen its incarnation.
+// Connects both peers, and waits until the replicator has chosen its incarnation.
 std::string Meet() {
   return StepOf(Step::kLinkUp, 0, "") + StepOf(Step::kLinkUp, 1, "") + AnswerStep(0, AnswerOf(kA, 5)) +
          AnswerStep(1, AnswerOf(kC, 5)) + StepOf(Step::kTime, 0, Bytes({0x88, 0x13}));
@@ -145,9 +145,9 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
   const std::string live = Meet() + MessageStep(0, Push(20, {}, 12)) + StepOf(Step::kWrite, 0, FrameOf("k")) +
                            StepOf(Step::kTime, 0, Bytes({0, 2})) + MessageStep(0, Push(30, {{kA, 12}}, 25)) +
                            AnswerStep(0, AnswerOf(kA, 31));
-  seeds->push_back({"replica_sync", "live", live});
+  seeds->push_back({"replicator_sync", "live", live});
   seeds->push_back(
-      {"replica_sync", "map", Meet() + StepOf(Step::kWrite, 0, FrameOf("k")) + MessageStep(0, PushOfAMap())});
+      {"replicator_sync", "map", Meet() + StepOf(Step::kWrite, 0, FrameOf("k")) + MessageStep(0, PushOfAMap())});
   kv::SyncMessage end = Push(60, {{kA, 9}}, 30);
   end.progress = 30;
   kv::SyncAnswer gap = AnswerOf(kC, 50);
@@ -156,13 +156,13 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
                                MessageStep(2, end) + StepOf(Step::kWrite, 0, FrameOf("other")) +
                                AnswerStep(1, gap) + StepOf(Step::kTime, 0, Bytes({0, 4})) +
                                StepOf(Step::kLinkDown, 1, "");
-  seeds->push_back({"replica_sync", "catch_up", catch_up});
+  seeds->push_back({"replicator_sync", "catch_up", catch_up});
   kv::SyncMessage floor = Push(20, {}, 12);
   floor.to.Raise(kC, 2);
   const kv::Operation record = kv::SessionFloors().NewRecord(kA, {{kC, 2}});
   floor.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
       1, kv::KeyedVersion{record.key, {{12, kA}, record.As<kv::action::Put>()->value, {}, {}}});
-  seeds->push_back({"replica_sync", "floor", Meet() + MessageStep(0, floor)});
+  seeds->push_back({"replicator_sync", "floor", Meet() + MessageStep(0, floor)});
 }
 
 // Earlier findings.
@@ -184,8 +184,8 @@ void AddSyncFindings(std::vector<Seed>* seeds) {
   fenced.refusal = kv::Refusal::kFenced;
   fenced.version_vector.Raise(last_incarnation, 1);
   seeds->push_back(
-      {"replica_sync", "finding_last_life", Meet() + MessageStep(0, forged) + AnswerStep(0, fenced)});
-  seeds->push_back({"replica_sync", "finding_name",
+      {"replicator_sync", "finding_last_life", Meet() + MessageStep(0, forged) + AnswerStep(0, fenced)});
+  seeds->push_back({"replicator_sync", "finding_name",
                     StepOf(Step::kLinkUp, 0, "") + AnswerStep(0, AnswerOf({"no name", 1}, 5))});
 }
 
@@ -232,7 +232,7 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
   const auto change = [](int space, absl::string_view key, absl::string_view value) {
     return Bytes({space}) + FrameOf(key) + FrameOf(value);
   };
-  seeds->push_back({"stored_replica", "changes",
+  seeds->push_back({"stored_state", "changes",
                     change(0, kv::kStateKey, kv::EncodeState(state)) +
                         change(0, kv::kDictionaryKey, kv::EncodeDictionary(state.dictionary)) +
                         change(0, kv::kMembersKey, kv::EncodeMembers({{"c", "C"}})) + change(1, "k", record) +
@@ -241,10 +241,10 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
                                kv::EncodeRequest({version.request, version.timestamp})) +
                         Bytes({1 + kRemoval}) + FrameOf("gone")});
   seeds->push_back(
-      {"stored_replica", "index", change(6, set_key, set_state) + change(6, set_key + "entry", "")});
+      {"stored_state", "index", change(6, set_key, set_state) + change(6, set_key + "entry", "")});
   state.clock_limit = UINT64_MAX - 1000;
   seeds->push_back(
-      {"stored_replica", "finding_last_counter", change(0, kv::kStateKey, kv::EncodeState(state))});
+      {"stored_state", "finding_last_counter", change(0, kv::kStateKey, kv::EncodeState(state))});
 
   // A tombstone at 12 with an empty context. Its tag has no id, a fingerprint, and that the key was present.
   const std::string untagged = Bytes({0x10, 12, 0, 1, 0, 10, 0, 1, 2, 3, 4, 5, 6, 7, 8, 1});

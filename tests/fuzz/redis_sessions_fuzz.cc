@@ -184,9 +184,9 @@ class RedisSessions {
 
   redis::TestNode::Settings SettingsOf(uint8_t bits) {
     redis::TestNode::Settings settings;
-    settings.replica.node_id = "A";
-    settings.replica.cluster = "c";
-    settings.replica.durability = kv::Durability::kInterval;  // The input does not schedule the flushes.
+    settings.replicator.node_id = "A";
+    settings.replicator.cluster = "c";
+    settings.replicator.durability = kv::Durability::kInterval;  // The input does not schedule the flushes.
     settings.after_group = [this] { groups_.Wait(); };
     if ((bits & kSmallBuffers) != 0) settings.port.budget = std::make_shared<BufferBudget>(4096);
     if ((bits & kSmallGroups) != 0) {
@@ -201,7 +201,7 @@ class RedisSessions {
 
   // Without an input, the driver would wait for its next tick.
   void RunGroup() {
-    node_.driver()->PostBetweenGroups([](const kv::Replica&) {});
+    node_.driver()->PostBetweenGroups([](const kv::Replicator&) {});
     groups_.Pass();
   }
 

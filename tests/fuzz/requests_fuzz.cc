@@ -15,7 +15,7 @@
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/codec/codec.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/fuzz/replica_driver.h"
+#include "tests/fuzz/replicator_driver.h"
 
 namespace lamppost::fuzz {
 namespace {
@@ -54,7 +54,7 @@ std::optional<kv::Value> StoredValue(const kv::StoreReader& store, const std::st
                                      : item->value;
 }
 
-void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
+void CheckWritten(ReplicatorDriver* driver, const kv::Proposal& proposal) {
   const kv::Output output = driver->Group([&](kv::RawNode* node) { node->Propose({proposal}); });
   FUZZ_CHECK(output.replies.size() == 1 && output.replies[0].result.ok(), "rejected a valid write");
   std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
@@ -90,13 +90,13 @@ void CheckWrite(absl::string_view bytes) {
   if (!proposal.ok()) return;
   if (!kv::CheckProposal(*proposal, limits).ok()) return;
   if (proposal->replicas > 1) return;  // Rejected by a node without peers.
-  ReplicaDriver driver(ReplicaDriver::Alone());
+  ReplicatorDriver driver(ReplicatorDriver::Alone());
   CheckWritten(&driver, *proposal);
 }
 
 // A store with some keys. All scans share it and only read it.
-std::unique_ptr<ReplicaDriver> MakeScanned() {
-  auto driver = std::make_unique<ReplicaDriver>(ReplicaDriver::Alone());
+std::unique_ptr<ReplicatorDriver> MakeScanned() {
+  auto driver = std::make_unique<ReplicatorDriver>(ReplicatorDriver::Alone());
   driver->Group([](kv::RawNode* node) {
     for (const char* key : {"a", "aa", "ab", "b", "b/1", "b/2", "c", "\xC3\xA9", "\xF0\x9F\x98\x80"}) {
       kv::Proposal proposal;
@@ -124,7 +124,7 @@ std::string ScanGroupOf(const kv::v1::ScanRequest& request, const std::string& k
 
 // Checks that the pages of a scan contain each requested key once and in order, or count it in its group.
 void CheckScan(absl::string_view bytes) {
-  static const ReplicaDriver* const scanned = MakeScanned().release();
+  static const ReplicatorDriver* const scanned = MakeScanned().release();
   kv::v1::ScanRequest request;
   if (!Parse(bytes, &request)) return;
   const bool from_start = request.page_token().empty();
@@ -180,7 +180,7 @@ void CheckGet(absl::string_view bytes) {
   FUZZ_CHECK(!request.key().empty() && !kv::IsKeyTooLong(request.key()),
              "accepted a key that is empty or too long");
   FUZZ_CHECK(request.key().find('\0') == std::string::npos, "accepted a key with a NUL");
-  static const ReplicaDriver* const read = MakeScanned().release();
+  static const ReplicatorDriver* const read = MakeScanned().release();
   const kv::PublishedVersionVectors version_vector;
   kv::ReadSession session(&version_vector);
   kv::v1::GetResponse response;

@@ -4,10 +4,10 @@
 #include <string>
 
 #include "services/kv/core/replication/messages.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/store/record.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/fuzz/replica_driver.h"
+#include "tests/fuzz/replicator_driver.h"
 
 namespace lamppost::fuzz {
 namespace {
@@ -24,7 +24,7 @@ kv::WriteBatch Everything(const kv::StoreReader& store) {
 }
 
 kv::WriteBatch MakeSound() {
-  ReplicaDriver driver(ReplicaDriver::WithPeers());
+  ReplicatorDriver driver(ReplicatorDriver::WithPeers());
   driver.Group([](kv::RawNode* node) { node->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};

@@ -1,4 +1,4 @@
-// The format of stored_replica inputs, and the store that they change.
+// The format of stored_state inputs, and the store that they change.
 #ifndef LAMPPOST_TESTS_FUZZ_STORED_CHANGES_H_
 #define LAMPPOST_TESTS_FUZZ_STORED_CHANGES_H_
 
@@ -18,7 +18,7 @@ constexpr kv::Space kSpaces[] = {kv::Space::kMeta,     kv::Space::kData,       k
 constexpr uint8_t kSpaceCount = std::size(kSpaces);
 constexpr uint8_t kRemoval = 0x80;
 
-// Returns these spaces of the store of a replica with the options ReplicaDriver::WithPeers. It contains a
+// Returns these spaces of the store of a replicator with the options ReplicatorDriver::WithPeers. It contains a
 // key, a set, a tombstone, a known member and a request id.
 std::unique_ptr<kv::MemoryStorage> SoundStore();
 

@@ -172,7 +172,7 @@ TEST_F(BulkWriteTest, WritesARetriedBatchOnlyOnce) {
 }
 
 // The node reads only a limited number of batches ahead of its responses. Here the responses wait for a
-// replica that is down.
+// member that is down.
 TEST_F(BulkWriteTest, StopsReadingWhenTooManyBatchesAreUnanswered) {
   ClusterOptions options;
   options.ids = {"A", "B"};

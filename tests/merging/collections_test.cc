@@ -1,4 +1,4 @@
-// Plays histories of collections on three real replicas, with every order of the last deliveries.
+// Plays histories of collections on three real replicators, with every order of the last deliveries.
 //
 // A step is a transaction at a node ("A: RPUSH x, DEL"), the delivery of a link ("A>C"), "expire", which lets
 // two seconds pass, "settle", which delivers everything, or "restore", which puts all losers back at C. Later
@@ -128,7 +128,7 @@ class Stage : private Observer {
         RunCommand(absl::StrSplit(command, ' '), transaction);
       return transaction->TakeOperations(SIZE_MAX);
     };
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     cluster_.RunUntilIdle(node);
   }
 
@@ -149,7 +149,7 @@ class Stage : private Observer {
     for (NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_EQ(Read(node), result) << "at node " << node;
       EXPECT_EQ(Audit(cluster_.disk(node)), "");
-      EXPECT_TRUE(cluster_.replica(node).Converged());
+      EXPECT_TRUE(cluster_.replicator(node).Converged());
     }
   }
 
@@ -209,7 +209,7 @@ class Stage : private Observer {
   void Restore() {
     Proposal proposal;
     proposal.resolution_request = ResolutionRequest{kKey, std::nullopt, Resolution::kLoserKept};
-    cluster_.Run(2, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(2, [&](Replicator* replicator) { replicator->Propose(proposal); });
     Settle();
   }
 

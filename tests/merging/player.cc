@@ -102,16 +102,16 @@ Player::Player(const Setting& setting, size_t histories)
 void Player::Run(NodeIndex node, const Commands& commands) {
   Tick(10);
   steps_.push_back({kNames[node], commands});
-  received_ = cluster_.replica(node).version_vector();
+  received_ = cluster_.replicator(node).version_vector();
   for (size_t history = 0; history < commands.size(); ++history) FollowMerges(node, history);
-  cluster_.Run(node, [&](kv::Replica* replica) {
+  cluster_.Run(node, [&](kv::Replicator* replicator) {
     for (size_t history = 0; history < commands.size(); ++history) {
       if (commands[history] == nullptr) continue;
       kv::Proposal proposal;
       proposal.id = history;
       proposal.operations.push_back(OperationOf(history, *commands[history]));
       if (commands[history]->may_renew) kv::testing::RunAsSet(&proposal);
-      replica->Propose(std::move(proposal));
+      replicator->Propose(std::move(proposal));
     }
   });
   cluster_.RunUntilIdle(node);
@@ -315,7 +315,7 @@ void Player::FollowMerges(NodeIndex node, size_t history) {
 
 void Player::Check() {
   // A value can have expired in the last round.
-  if (!cluster_.replica(0).Converged()) Settle();
+  if (!cluster_.replicator(0).Converged()) Settle();
   for (NodeIndex node = 0; node < kNodes; ++node) {
     for (size_t history = 0; history < histories_.size(); ++history) {
       FollowMerges(node, history);
@@ -327,7 +327,7 @@ void Player::Check() {
     }
     EXPECT_EQ(kv::testing::Audit(cluster_.disk(node)), "");
     // The content hashes cover the ledger, so one node's ledger stands for all.
-    EXPECT_TRUE(cluster_.replica(node).Converged()) << kNames[node] << " has other data than its peers";
+    EXPECT_TRUE(cluster_.replicator(node).Converged()) << kNames[node] << " has other data than its peers";
   }
   CheckLedger(0);
 }

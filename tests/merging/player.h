@@ -1,4 +1,4 @@
-// Plays histories on three real replicas and on the model, and compares the results.
+// Plays histories on three real replicators and on the model, and compares the results.
 //
 // One player plays many histories at once, each on a key of its own, because starting a cluster costs more
 // than a history. The histories share the nodes, the times and the deliveries, and differ in their commands.
@@ -78,7 +78,7 @@ class Player : private kv::testing::Observer {
   void Check();
 
   uint64_t WallMs(NodeIndex node) const { return cluster_.WallMs(node); }
-  uint64_t Tombstones(NodeIndex node) const { return cluster_.replica(node).data_state().tombstones; }
+  uint64_t Tombstones(NodeIndex node) const { return cluster_.replicator(node).data_state().tombstones; }
   Reading Read(NodeIndex node, size_t history) const;
   // Returns the node's open conflicts by history.
   std::map<size_t, std::vector<kv::Conflict>> Ledger(NodeIndex node) const;

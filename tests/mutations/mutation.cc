@@ -100,9 +100,9 @@ constexpr Description kAll[] = {
     {Mutation::kSessionNotAwaited, Part::kStore, "session-not-awaited"},
     // The causal context of a write omits its session.
     {Mutation::kSessionNotInContext, Part::kStore, "session-not-in-context"},
-    // A member counts as a replica of a write before the write is durable there.
+    // A member counts as having a write before the write is durable there.
     {Mutation::kReplicasNotDurable, Part::kStore, "replicas-not-durable"},
-    // A write does not wait for the requested number of replicas.
+    // A write does not wait for the requested number of members.
     {Mutation::kReplicasIgnored, Part::kStore, "replicas-ignored"},
     // Partially synced versions are never relayed.
     {Mutation::kPartialSyncKept, Part::kStore, "partial-sync-kept"},
@@ -273,7 +273,7 @@ constexpr Description kAll[] = {
     {Mutation::kNoFencing, Part::kStore, "no-fencing"},
     // The reply to a read does not wait for the writes that it shows.
     {Mutation::kReadsNotHeld, Part::kStore, "reads-not-held"},
-    // A primary replies however long its replicas have been silent.
+    // A primary replies however long its replica has been silent.
     {Mutation::kNoLease, Part::kStore, "no-lease"},
     // A node that wakes from a pause gives up on its peers.
     {Mutation::kTimeoutCountsPause, Part::kStore, "timeout-counts-pause"},
@@ -291,7 +291,7 @@ constexpr Description kAll[] = {
     {Mutation::kDeletionsNotHeld, Part::kStore, "deletions-not-held"},
     // The heartbeats of a replica confirm writes that it has not flushed.
     {Mutation::kConfirmBeforeFsync, Part::kStore, "confirm-before-fsync"},
-    // A reply waits for the replicas, but not for the primary's own flush.
+    // A reply waits for the replica, but not for the primary's own flush.
     {Mutation::kReplyBeforeFsync, Part::kStore, "reply-before-fsync"},
     // A replica stays in sync although its echoes are too late for a lease.
     {Mutation::kLateEchoCounts, Part::kStore, "late-echo-counts"},

@@ -136,7 +136,7 @@ absl::Status Disk::Commit(const kv::WriteBatch& batch, kv::Durability durability
   kv::WriteBatch undo;
   if (!is_durable) undo = UndoOf(batch);
   if (absl::Status status = content_.Commit(batch, durability); !status.ok()) {
-    ++batches_rejected_;  // The replica has violated the store's rules.
+    ++batches_rejected_;  // The replicator has violated the store's rules.
     write_failed_ = true;
     return status;
   }

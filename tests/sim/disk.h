@@ -73,7 +73,7 @@ class Disk : public kv::Storage {
   bool DamageOne(kv::Space space, Random* random);
   bool IsDamaged() const { return !damaged_.empty(); }
 
-  // Reads all records, including damaged ones. For observers; replicas use Scan.
+  // Reads all records, including damaged ones. For observers; replicators use Scan.
   std::unique_ptr<kv::Cursor> ScanUndamaged(kv::Space space) const { return content_.Scan(space, "", ""); }
   const kv::Store& undamaged() const { return content_; }
   // Copies the present contents, or only their durable part, to a new disk.

@@ -62,7 +62,7 @@ struct StateRecorder : Observer {
     });
     if (!IsRecording() || !(recorded.insert(index).second || changes_data)) return;
     const Node& node = *world->node(index);
-    Add(index, playground::NodeJson(node.replica(), node.counter(),
+    Add(index, playground::NodeJson(node.replicator(), node.counter(),
                                     node.disk().ScanUndamaged(kv::Space::kData).get(), node.WallMs()));
   }
 

@@ -140,7 +140,7 @@ bool Facts::IsCollectedBy(NodeIndex node, const std::string& key, const Timestam
   if (IsEnded(key, at_least)) return true;
   const auto of_key = collected_.find(key);
   if (of_key == collected_.end()) return false;
-  const kv::VersionVector& gc_watermark = this->node(node).replica().state().gc_watermark;
+  const kv::VersionVector& gc_watermark = this->node(node).replicator().state().gc_watermark;
   return std::any_of(of_key->second.lower_bound(at_least), of_key->second.end(),
                      [&](const Timestamp& deletion) { return gc_watermark.Covers(deletion); });
 }
@@ -151,7 +151,7 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
   const Write* const write = Find(version);
   if (of_key == collected_.end() || write == nullptr) return nullptr;
   for (auto it = of_key->second.upper_bound(version); it != of_key->second.end(); ++it) {
-    if (node && !this->node(*node).replica().state().gc_watermark.Covers(*it)) continue;
+    if (node && !this->node(*node).replicator().state().gc_watermark.Covers(*it)) continue;
     const Write* const deletion = Find(*it);
     if (deletion == nullptr || deletion->number <= write->number) continue;
     // A write that has outlived one version comes back to all nodes, also to those that have deleted it.
@@ -191,10 +191,10 @@ bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const 
 
 void Facts::NoteGivenUp(NodeIndex node) {
   View& view = views_[node];
-  const kv::Replica& replica = this->node(node).replica();
+  const kv::Replicator& replicator = this->node(node).replicator();
   for (NodeIndex other = 0; other < size(); ++other) {
     if (!HasGivenUpNow(this->node(node), other)) continue;
-    view.given_up_until[other] = std::max(view.given_up_until[other], replica.version_vector().Max());
+    view.given_up_until[other] = std::max(view.given_up_until[other], replicator.version_vector().Max());
   }
 }
 
@@ -208,7 +208,7 @@ std::set<NodeIndex> Facts::UnawaitedBy(NodeIndex node) const {
   for (NodeIndex other = 0; other < size(); ++other) {
     if (HasGivenUpNow(this->node(node), other)) unawaited.insert(other);
   }
-  const bool has_decided = views_[node].expired_early || this->node(node).replica().ExpiresEarly();
+  const bool has_decided = views_[node].expired_early || this->node(node).replicator().ExpiresEarly();
   if (plan_.HasWitness() && (views_[node].has_claim || views_[node].is_forced) && has_decided)
     unawaited.insert(1 - node);
   return unawaited;
@@ -250,8 +250,8 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
   CommittedGroup& group = view.unreleased.emplace_back();
   stored_.clear();
   removed_.clear();
-  view.received = this->node(node).replica().version_vector();
-  kv::RecordDecoder decoder(&this->node(node).replica().data_state().dictionary);
+  view.received = this->node(node).replicator().version_vector();
+  kv::RecordDecoder decoder(&this->node(node).replicator().data_state().dictionary);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData) continue;
     if (!operation.value) {
@@ -323,7 +323,7 @@ void Facts::Remove(NodeIndex node, const std::string& key) {
                         IsCollected(key, held->second)};
   // The node has collected it itself, or adopted the GC watermark of another node in a full Sync.
   if (removed.is_tombstone && !IsUndone(removed.version) &&
-      this->node(node).replica().state().gc_watermark.Covers(removed.version)) {
+      this->node(node).replicator().state().gc_watermark.Covers(removed.version)) {
     collected_[key].insert(removed.version);
   }
   view.current.erase(held);
@@ -453,7 +453,7 @@ void Facts::OnDiskExchanged(NodeIndex node) {
 
 void Facts::OnStarted(NodeIndex node) {
   Rebuild(node);
-  views_[node].received = this->node(node).replica().version_vector();
+  views_[node].received = this->node(node).replicator().version_vector();
   missing_.clear();
   const Holding& now = views_[node].current;
   for (const auto& [key, timestamp] : views_[node].expected) {
@@ -470,7 +470,7 @@ std::string StoredKeyOf(const kv::Conflict& conflict) {
 }
 
 bool HasGivenUpNow(const Node& node, NodeIndex other) {
-  return absl::c_any_of(node.replica().peers(), [&](const kv::Peer& peer) {
+  return absl::c_any_of(node.replicator().peers(), [&](const kv::Peer& peer) {
     return peer.is_given_up() && peer.address() == NodeId(other);
   });
 }
@@ -513,13 +513,13 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
                        const kv::VersionVector& version_vector) {
   Proposed proposed{proposal, version_vector, {}};
   // The writer also knows what its client's session covers, but only for nodes that the coordinator knows.
-  const kv::Replica& replica = this->node(node).replica();
-  for (const auto& [origin, counter] : replica.floors().Expand(proposal.session)) {
+  const kv::Replicator& replicator = this->node(node).replicator();
+  for (const auto& [origin, counter] : replicator.floors().Expand(proposal.session)) {
     if (version_vector.At(origin) >= counter) continue;
     proposed.unapplied_session.Raise(origin, counter);
     const std::string& id = origin.node_id;
     const bool is_known = id == NodeId(node) || version_vector.NewestIncarnation(id) != 0 ||
-                          std::any_of(replica.peers().begin(), replica.peers().end(),
+                          std::any_of(replicator.peers().begin(), replicator.peers().end(),
                                       [&](const kv::Peer& peer) { return peer.node_id() == id; });
     proposed.exact &= is_known;
     if (!is_known) continue;
@@ -550,7 +550,7 @@ void Facts::OnMessageMerged(NodeIndex node) {
 std::optional<Timestamp> Facts::LastCollected(NodeIndex node, const std::string& key) const {
   const auto of_key = collected_.find(key);
   if (of_key == collected_.end()) return std::nullopt;
-  const kv::DataState& data = this->node(node).replica().data_state();
+  const kv::DataState& data = this->node(node).replicator().data_state();
   for (auto it = of_key->second.rbegin(); it != of_key->second.rend(); ++it) {
     if (data.gc_watermark.Covers(*it) || data.version_vector.Covers(*it)) return *it;
   }
@@ -653,7 +653,7 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
   if (is_written) {
     if (held) merge.collected = LastCollected(node, key);
     merge.written = version;
-    merge.version_vector = this->node(node).replica().version_vector();
+    merge.version_vector = this->node(node).replicator().version_vector();
   }
   views_[node].merges.push_back(std::move(merge));
 }
@@ -740,7 +740,7 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   write->unapplied_session = proposed.unapplied_session;
   write->request_id = proposed.proposal.request_id;
   write->may_renew = proposed.proposal.transact != nullptr && !proposed.is_described;
-  // A resolution also knows the versions of the conflict, which only the replica has.
+  // A resolution also knows the versions of the conflict, which only the replicator has.
   write->exact = proposed.exact && !proposed.waits && !proposed.proposal.resolution_request;
   return write;
 }
@@ -891,7 +891,7 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   view.undone.clear();
   NoteGivenUp(node);
   view.unawaited = UnawaitedBy(node);
-  view.expired_early = this->node(node).replica().ExpiresEarly();
+  view.expired_early = this->node(node).replicator().ExpiresEarly();
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData || operation.value) continue;
     view.thinned.emplace(kv::OwnerOf(operation.key));
@@ -905,7 +905,7 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
     if (IsDeclined(reply.result) && !IsReplay(reply.result))
       internal_writes_ += KeepsAnyOutcome(view.proposed.at(reply.id).proposal) ? 1 : 0;
   }
-  for (const auto& held : this->node(node).replica().held_replies()) note(held.result.version, held.id);
+  for (const auto& held : this->node(node).replicator().held_replies()) note(held.result.version, held.id);
 
   Write* write = nullptr;
   const std::vector<Merge> merges = std::exchange(view.merges, {});

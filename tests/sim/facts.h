@@ -1,6 +1,6 @@
 // Records what really happened in a run: all writes, which other writes their writers knew, and which
-// versions each node has committed and made durable. The checks compare the replicas with these facts. The
-// replicas have no access to them.
+// versions each node has committed and made durable. The checks compare the replicators with these facts. The
+// replicators have no access to them.
 //
 // Facts is the first observer, so it already includes the event that a check is handling. "The current group"
 // below is the group of that event.

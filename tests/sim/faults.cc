@@ -278,7 +278,7 @@ bool JumpWall(World* world, const Strike& strike) {
 // Returns the node that changes the membership of `subject`: the planned one, unless it is down or removed.
 NodeIndex Coordinator(World* world, NodeIndex planned, NodeIndex subject) {
   const Node& node = *world->node(planned);
-  return node.IsUp() && !node.replica().state().removed ? planned : world->MemberBeside(subject);
+  return node.IsUp() && !node.replicator().state().removed ? planned : world->MemberBeside(subject);
 }
 
 // amount 0: the new node runs before it is added. Otherwise it starts afterwards.

@@ -59,7 +59,7 @@ void Node::JumpWall(int64_t by_ms) {
 }
 
 std::optional<kv::PeerIndex> Node::PeerOf(NodeIndex node) const {
-  const std::vector<kv::Peer>& peers = replica_->peers();
+  const std::vector<kv::Peer>& peers = replicator_->peers();
   for (kv::PeerIndex peer = 0; peer < peers.size(); ++peer) {
     if (!peers[peer].is_retired() && NodeOf(peer) == node) return peer;
   }
@@ -67,7 +67,7 @@ std::optional<kv::PeerIndex> Node::PeerOf(NodeIndex node) const {
 }
 
 NodeIndex Node::NodeOf(kv::PeerIndex peer) const {
-  return NodeOfId(replica_->peers()[peer].address());
+  return NodeOfId(replicator_->peers()[peer].address());
 }
 
 bool RecordsMember(const Disk& disk, NodeIndex member) {
@@ -90,8 +90,8 @@ void Node::RunTimeAt(uint64_t percent) {
   time_percent_ = percent;
 }
 
-kv::ReplicaOptions Node::MakeOptions() {
-  kv::ReplicaOptions options;
+kv::ReplicatorOptions Node::MakeOptions() {
+  kv::ReplicatorOptions options;
   options.node_id = NodeId(index_);
   options.cluster = "sim";
   for (NodeIndex peer = 0; peer < plan_.nodes; ++peer) {
@@ -140,7 +140,7 @@ absl::Status Node::Start() {
   if (!node.ok()) return node.status();
   ++process_;
   node_ = *std::move(node);
-  replica_ = &node_->replica();
+  replicator_ = &node_->replicator();
   if (plan_.IsPair()) {
     port_ = std::make_unique<Port>(this);
     published_ = std::make_unique<kv::PublishedRoute>();
@@ -160,7 +160,7 @@ absl::Status Node::Start() {
   links_.clear();
   wake_us_ = UINT64_MAX;
   env_.observer->OnStarted(index_);
-  const uint64_t delay_ms = replica_->StartDelayMs(WallUs());
+  const uint64_t delay_ms = replicator_->StartDelayMs(WallUs());
   first_group_us_ = env_.scheduler->now_us() + 1000 * delay_ms;
   if (delay_ms == 0) {
     RunGroup();
@@ -178,7 +178,7 @@ void Node::Crash(Loss loss, Notice notice) {
   unreleased_.clear();
   view_.reset();
   readiness_ = kv::Readiness::kStarting;
-  replica_ = nullptr;
+  replicator_ = nullptr;
   node_.reset();
   ++process_;
   serving_ = paused_ = stopping_ = ending_ = is_flush_failing_ = false;
@@ -274,7 +274,7 @@ void Node::After(uint64_t delay_us, Thread thread, Action action) {
 bool Node::IsSettled() const {
   const bool is_committing = in_flight_ != nullptr && !in_flight_->batch.empty();
   return IsUp() && !paused_ && !is_committing && waiting_.empty() && waiting_reads_.empty() &&
-         replica_->Converged() && readiness_ == kv::Readiness::kReady;
+         replicator_->Converged() && readiness_ == kv::Readiness::kReady;
 }
 
 void Node::ExchangeDisk(std::unique_ptr<Disk> disk) {
@@ -404,17 +404,17 @@ void Node::Propose(Request request) {
   write.is_long = request.transaction && request.transaction->fields.size() >= kLargeSize && id % 4 == 0;
   Action input = [this, cannot_wait = request.cannot_wait, write = std::move(write)]() mutable {
     kv::Proposal& proposal = write.proposal;
-    env_.observer->OnProposed(index_, proposal, replica_->version_vector());
-    const bool may_read = replica_->readiness() == kv::Readiness::kReady &&
-                          replica_->IsIncarnationDecided() &&
-                          proposal.session.IsCoveredBy(replica_->version_vector());
+    env_.observer->OnProposed(index_, proposal, replicator_->version_vector());
+    const bool may_read = replicator_->readiness() == kv::Readiness::kReady &&
+                          replicator_->IsIncarnationDecided() &&
+                          proposal.session.IsCoveredBy(replicator_->version_vector());
     // A transaction returns no sum, and a pair may refuse its retry.
     if (may_read && proposal.id % 2 == 0 && (!port_ || proposal.request_id.empty()))
       proposal = AsTransaction(proposal);
-    // RawNode has no input for such a write, because only the replica itself makes them.
+    // RawNode has no input for such a write, because only the replicator itself makes them.
     const kv::Route& route = port_ ? failover().route() : route_;
     if (cannot_wait && route.kind == kv::Route::Kind::kExecute && route.version == write.route_version)
-      return const_cast<kv::Replica*>(replica_)->Propose(std::move(proposal));
+      return const_cast<kv::Replicator*>(replicator_)->Propose(std::move(proposal));
     node_->Propose(std::move(write));
   };
   if (!request.transaction || plan_.share_ms == 0) return Enqueue(std::move(input), /*is_write=*/true);
@@ -431,15 +431,15 @@ void Node::ChangeMembers(NodeIndex other, Change change) {
     Enqueue([this, other, change] {
       const std::string id = NodeId(other);
       absl::StatusOr<kv::Proposal> proposal = change == Change::kAdd
-                                                  ? replica_->members().PlanAddition(id, id)
-                                                  : replica_->members().PlanRemoval(id, kv::Removal::kForced);
+                                                  ? replicator_->members().PlanAddition(id, id)
+                                                  : replicator_->members().PlanRemoval(id, kv::Removal::kForced);
       if (!proposal.ok() || proposal->operations.empty()) return;
       proposal->id = next_proposal_++;
       Request request;
       request.client = kUnknownClient;
       request.proposal = *proposal;
       waiting_[proposal->id] = request;
-      env_.observer->OnProposed(index_, *proposal, replica_->version_vector());
+      env_.observer->OnProposed(index_, *proposal, replicator_->version_vector());
       node_->Propose({*std::move(proposal)});
     });
   });
@@ -456,7 +456,7 @@ void Node::Read(const Request& request) {
   reply.unix_ms = std::min(WallMs(), read_unix_ms_max_);
   reply.session = WritesForSessions();
   reply.session.RaiseAll(request.session);
-  kv::RecordDecoder decoder(&replica_->data_state().dictionary);
+  kv::RecordDecoder decoder(&replicator_->data_state().dictionary);
   const auto add = [&](std::string key, absl::string_view bytes) {
     absl::StatusOr<kv::Version> version = decoder.Decode(bytes);
     if (!version.ok()) {
@@ -496,7 +496,7 @@ void Node::Read(const Request& request) {
     for (const std::string& key : request.keys) reply.contents[key] = ReadWhole(key, &transaction);
     if (request.keys.empty()) keys.AddAll();
     reply.status.Update(transaction.status());
-    if (kv::RecentReads* const reads = replica_->evictor().recent_reads()) {
+    if (kv::RecentReads* const reads = replicator_->evictor().recent_reads()) {
       for (const kv::KeyHash key : keys.hashes()) reads->Note(key, reply.unix_ms);
     }
   }
@@ -521,7 +521,7 @@ void Node::Stamp(const Request& request, Reply* reply) {
     const auto& [counter, origin] = reply->written.version;
     if (counter != 0) reply->session.Raise(origin, counter);
   }
-  reply->session = request.is_redis ? kv::VersionVector() : replica_->floors().Shorten(reply->session);
+  reply->session = request.is_redis ? kv::VersionVector() : replicator_->floors().Shorten(reply->session);
   reply->client = request.client;
   reply->attempt = request.attempt;
   reply->node = index_;
@@ -535,14 +535,14 @@ void Node::PollLinks() {
   const uint64_t now_ms = env_.scheduler->now_ms();
   if (now_ms < next_poll_ms_ || !serving_ || stopping_) return;
   next_poll_ms_ = now_ms + kTickMs;
-  links_.resize(replica_->peers().size());
+  links_.resize(replicator_->peers().size());
   for (kv::PeerIndex peer = 0; peer < links_.size(); ++peer) PollLink(peer, now_ms);
 }
 
 // As in the server's PeerLinks.
 void Node::PollLink(kv::PeerIndex peer, uint64_t now_ms) {
   PeerLink& link = links_[peer];
-  const kv::Peer& of = replica_->peers()[peer];
+  const kv::Peer& of = replicator_->peers()[peer];
   if (std::exchange(link.reconnect_requests, of.reconnect_requests()) != of.reconnect_requests()) {
     const bool was_up = std::exchange(link.state, PeerLink::State::kNone) == PeerLink::State::kUp;
     if (was_up) env_.network->Break(link.link);

@@ -44,7 +44,7 @@ class Node : public Endpoint {
 
   // The maximum time between two groups, as in the server.
   static constexpr uint64_t kTickMs = 50;
-  static constexpr uint64_t kAbsenceMs = 200;        // As in ReplicaOptions.
+  static constexpr uint64_t kAbsenceMs = 200;        // As in ReplicatorOptions.
   static constexpr uint64_t kInspectionUs = 20'000;  // The time of Act::kInspect.
 
   // The environment of a node.
@@ -69,7 +69,7 @@ class Node : public Endpoint {
 
   Node(NodeIndex index, const Plan& plan, Random random, Environment environment);
 
-  // Starts the process. Its first group may wait for the wall clock. Errors are as for Replica::Open.
+  // Starts the process. Its first group may wait for the wall clock. Errors are as for Replicator::Open.
   absl::Status Start();
   // Ends the process immediately, if there is one. With kPower, a random number of unflushed batches is lost.
   void Crash(Loss loss, Notice notice);
@@ -95,12 +95,12 @@ class Node : public Endpoint {
     trap_.reset();
     fails_next_flush_ = false;
   }
-  bool IsUp() const { return replica_ != nullptr; }
+  bool IsUp() const { return replicator_ != nullptr; }
   // Whether the first group is released. Only then does the server open its port.
   bool IsServing() const { return serving_; }
   // Selects the other kind of Lamport clock for the next start.
   void ChangeClockKind() { starts_hybrid_ = !starts_hybrid_; }
-  bool IsHybrid() const { return replica_->options().clock == kv::ClockKind::kHybrid; }
+  bool IsHybrid() const { return replicator_->options().clock == kv::ClockKind::kHybrid; }
   bool IsPaused() const { return paused_; }
   bool IsTrapped() const { return trap_.has_value(); }
   bool IsSettled() const;
@@ -181,7 +181,7 @@ class Node : public Endpoint {
   void OnReceipt(NodeIndex from, uint64_t frame) override;
 
   NodeIndex index() const { return index_; }
-  const kv::Replica& replica() const { return *replica_; }
+  const kv::Replicator& replicator() const { return *replicator_; }
   uint64_t counter() const { return node_->clock()->now(); }
   uint64_t counter_limit() const { return node_->clock()->limit(); }
   // The data that sessions and watches see: that of the latest released group, which at a pair is also
@@ -208,18 +208,18 @@ class Node : public Endpoint {
     enum class State { kNone, kConnecting, kUp };
     State state = State::kNone;
     kv::LinkId link = 0;
-    // The latest link that the replica has been informed of. While `link` differs, messages are lost.
+    // The latest link that the replicator has been informed of. While `link` differs, messages are lost.
     kv::LinkId announced = 0;
     uint64_t next_attempt_ms = 0;
     uint64_t backoff_ms = 0;
     uint64_t reconnect_requests = 0;  // Of the peer when the link was requested.
   };
 
-  // Returns the replica's peer with that node's address, or nothing if it has no such member.
+  // Returns the replicator's peer with that node's address, or nothing if it has no such member.
   std::optional<kv::PeerIndex> PeerOf(NodeIndex node) const;
   NodeIndex NodeOf(kv::PeerIndex peer) const;
 
-  kv::ReplicaOptions MakeOptions();
+  kv::ReplicatorOptions MakeOptions();
   // Runs the action now, or once the thread continues. Does nothing if the process has ended by then.
   void WhenRunning(Thread thread, Action action);
   void After(uint64_t delay_us, Thread thread, Action action);
@@ -304,7 +304,7 @@ class Node : public Endpoint {
 
   // The state of the process.
   std::unique_ptr<kv::RawNode> node_;
-  const kv::Replica* replica_ = nullptr;  // Its view.
+  const kv::Replicator* replicator_ = nullptr;  // Its view.
   std::vector<uint64_t> ended_flushes_;   // Not reported to the pipeline yet.
   bool is_flush_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;

@@ -59,7 +59,7 @@ void Node::RunGroup() {
   if (node_->IsInGroup()) return;
   if (serving_ && stopping_ && inputs_.empty()) {
     if (!unreleased_.empty()) return;  // Their replies still need counters.
-    if (replica_->held_replies().empty()) return End();
+    if (replicator_->held_replies().empty()) return End();
     node_->EndReplicaWaits();
   }
   ReportFreeSpace();
@@ -140,23 +140,23 @@ void Node::FinishGroup() {
   stuck_since_ms_.reset();
   read_unix_ms_max_ = UINT64_MAX;
   if (port_) {
-    committed_writes_ = replica_->version_vector();
-    readiness_ = replica_->readiness();
+    committed_writes_ = replicator_->version_vector();
+    readiness_ = replicator_->readiness();
   }
   env_.observer->OnCommitted(index_, output);
   for (const auto& read : std::exchange(output.reads, {})) read();
-  unreleased_.push_back({node_->pipeline().awaited(), std::nullopt, replica_->readiness()});
+  unreleased_.push_back({node_->pipeline().awaited(), std::nullopt, replicator_->readiness()});
   if (!output.batch.empty()) {
     if (Trapped(Step::kBeforeSync)) return;
-    unreleased_.back().view = View{disk_->undamaged().Snapshot(), replica_->version_vector(),
-                                   replica_->LastWrites(), replica_->data_state().key_gc_watermark};
+    unreleased_.back().view = View{disk_->undamaged().Snapshot(), replicator_->version_vector(),
+                                   replicator_->LastWrites(), replicator_->data_state().key_gc_watermark};
   }
   WhenRunning(Thread::kDriver, [this] { AdvancePipeline(); });
 }
 
 // Runs between groups: after each commit, and when a flush ends.
 void Node::AdvancePipeline() {
-  bool needs_group = !ended_flushes_.empty() && !replica_->held_replies().empty();
+  bool needs_group = !ended_flushes_.empty() && !replicator_->held_replies().empty();
   for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
   kv::RawNode::Ready ready = node_->TakeReady();
   if (ready.flush) BeginFlush(*ready.flush);

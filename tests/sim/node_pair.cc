@@ -96,7 +96,7 @@ void Node::KeepAliveDuringGroup() {
 // The writes of a run are too small for a long undo. So the node gets no room for a while, and runs its
 // groups without progress.
 bool Node::IsUndoStalled() {
-  if (plan_.undo_stalls == 0 || !replica_->IsUndoing()) return false;
+  if (plan_.undo_stalls == 0 || !replicator_->IsUndoing()) return false;
   if (!undo_resumes_ms_) {
     ++env_.tally->other["undos that outlast the wait"];
     undo_resumes_ms_ = env_.scheduler->now_ms() + plan_.wait_ms + plan_.timeout_max_ms;
@@ -106,10 +106,10 @@ bool Node::IsUndoStalled() {
 
 // An undo is too short for the planned faults to hit it often. The process returns at once.
 void Node::ConsiderInterruptingUndo() {
-  if (!replica_->IsUndoing() || undo_crashes_ >= plan_.undo_crashes || !random_.Percent(20)) return;
+  if (!replicator_->IsUndoing() || undo_crashes_ >= plan_.undo_crashes || !random_.Percent(20)) return;
   ++undo_crashes_;
   After(random_.Below(500), Thread::kLinks, [this] {
-    if (is_leaving_ || !replica_->IsUndoing()) return;
+    if (is_leaving_ || !replicator_->IsUndoing()) return;
     ++env_.tally->other["crashes during an undo"];
     Crash(plan_.durability == kv::Durability::kSync ? Loss::kPower : Loss::kProcess, Notice::kSoon);
     Start().IgnoreError();
@@ -137,7 +137,7 @@ void Node::Publish() {
 // As PublishedData does.
 void Node::ShowConfirmedViews() {
   const auto is_confirmed = [this](const View& view) {
-    return view.last_writes.At(replica_->me()) <= failover().confirmed_counter();
+    return view.last_writes.At(replicator_->me()) <= failover().confirmed_counter();
   };
   for (; !unconfirmed_views_.empty() && is_confirmed(unconfirmed_views_.front());
        unconfirmed_views_.pop_front())

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "tests/history/history.h"
 #include "tests/sim/wire.h"
 
@@ -60,7 +60,7 @@ class Observer {
   // A node has rejected a counter that is too far ahead. Its clock shows `now`.
   virtual void OnRefused(NodeIndex, ClientIndex, uint64_t /*counter*/, uint64_t /*now*/) {}
 
-  // A node is about to pass a write to its replica, which has this version vector.
+  // A node is about to pass a write to its replicator, which has this version vector.
   virtual void OnProposed(NodeIndex, const kv::Proposal&, const kv::VersionVector&) {}
   // The present group runs the transaction of a proposal, which should have the effect of these operations.
   virtual void OnDescribed(NodeIndex, kv::ProposalId, const std::vector<kv::Operation>&) {}

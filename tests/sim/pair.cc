@@ -228,7 +228,7 @@ void Pair::OnReply(NodeIndex index, const Request& request, const Reply& reply) 
   shown_claims_ = std::max(shown_claims_, node.state().claims);
   const uint64_t confirmed = node.failover().clearance().confirmed;
   for (const auto& [origin, counter] : node.committed_writes()) {
-    const bool may_wait = origin == node.replica().me() && counter >= confirmed;
+    const bool may_wait = origin == node.replicator().me() && counter >= confirmed;
     shown_.Raise(origin, may_wait ? confirmed - std::min<uint64_t>(confirmed, 1) : counter);
   }
 }

@@ -184,7 +184,7 @@ struct Plan {
   uint64_t commit_max_us = 1000;
   std::array<uint64_t, kRates> rates = {};  // Per thousand.
 
-  // Options of the replicas and their drivers.
+  // Options of the replicators and their drivers.
   uint64_t chunk_bytes = 128u << 10;
   uint64_t window_bytes = 4u << 20;
   uint64_t live_gather_ms = 5;
@@ -192,7 +192,7 @@ struct Plan {
   uint64_t ledger_entries_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
-  // These seven as in ReplicaOptions.
+  // These seven as in ReplicatorOptions.
   uint64_t log_bytes_max = 32u << 20;
   uint64_t search_visits_max = 10000;
   uint64_t search_bytes_max = 32u << 20;
@@ -215,7 +215,7 @@ struct Plan {
   // The number of an EvictionPolicy, and the size of the live data beyond which keys go or writes fail.
   uint64_t eviction_policy = 0;
   uint64_t live_bytes_max = 0;
-  uint64_t undo_group_bytes = 4u << 20;  // As in ReplicaOptions.
+  uint64_t undo_group_bytes = 4u << 20;  // As in ReplicatorOptions.
   uint64_t undo_stalls = 0;              // 1: an undo of several groups outlasts every timer.
   uint64_t undo_crashes = 0;             // This many crashes of each node interrupt such undos.
   uint64_t entry_us = 0;                 // The time for which each version occupies a link.

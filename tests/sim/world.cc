@@ -73,13 +73,13 @@ class World::Bookkeeper : public Observer {
                              : undone->changes.size() >= kLargeSize ? "undone large writes"
                                                                     : "other undone writes"];
     }
-    const kv::Replica& replica = world_->nodes_[node]->replica();
-    if (replica.members().HasGivenUpAny())
+    const kv::Replicator& replicator = world_->nodes_[node]->replicator();
+    if (replicator.members().HasGivenUpAny())
       world_->tally_.other["versions dropped without a member"] += world_->facts_.removed().size();
-    if (replica.data_state().recounts > 0) ++world_->tally_.other["commits during a recount"];
+    if (replicator.data_state().recounts > 0) ++world_->tally_.other["commits during a recount"];
     for (const kv::OutgoingMessage& outgoing : output.messages) {
       if (outgoing.message.full && outgoing.message.last) ++world_->tally_.other["full Syncs"];
-      if (outgoing.message.full && outgoing.message.last && replica.data_state().filling)
+      if (outgoing.message.full && outgoing.message.last && replicator.data_state().filling)
         ++world_->tally_.other["full Syncs in both directions"];
       if (outgoing.message.repair_buckets != 0 && outgoing.message.last) ++world_->tally_.other["repairs"];
     }
@@ -174,7 +174,7 @@ void World::Supervise(NodeIndex node) {
   if (!nodes_[node]->disk()->IsDamaged()) return;
   const bool is_vouched = std::any_of(nodes_.begin(), nodes_.end(), [&](const std::unique_ptr<Node>& peer) {
     return peer->IsServing() && !peer->disk()->IsDamaged() &&
-           peer->replica().CheckCanFill({NodeId(node), "sim"}).ok();
+           peer->replicator().CheckCanFill({NodeId(node), "sim"}).ok();
   });
   if (is_vouched) {
     ++tally_.other["stores set aside"];
@@ -382,7 +382,7 @@ void World::Heal() {
 // that are not members.
 void World::RestoreMembers() {
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {
-    if (nodes_[i]->IsUp() && nodes_[i]->replica().state().removed) {
+    if (nodes_[i]->IsUp() && nodes_[i]->replicator().state().removed) {
       Note(absl::StrCat("the disk of ", NodeId(i), ", which was removed, is emptied"));
       ExchangeDisk(i, std::make_unique<Disk>(), 1);
       continue;
@@ -398,7 +398,7 @@ void World::RestoreMembers() {
 // for that node.
 void World::EmptyIfItHoldsData(NodeIndex node) {
   if (!nodes_[node]->IsUp()) return;
-  const kv::State state = nodes_[node]->replica().state();
+  const kv::State state = nodes_[node]->replicator().state();
   const auto is_of_other = [&](const auto& entry) { return entry.first.node_id != NodeId(node); };
   const bool knows_others =
       std::any_of(state.version_vector.begin(), state.version_vector.end(), is_of_other);
@@ -413,8 +413,8 @@ NodeIndex World::MemberBeside(NodeIndex node) const {
   NodeIndex best = node;
   size_t least_refusals = SIZE_MAX;
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {
-    if (i == node || !nodes_[i]->IsServing() || nodes_[i]->replica().state().removed) continue;
-    const std::vector<kv::Peer>& peers = nodes_[i]->replica().peers();
+    if (i == node || !nodes_[i]->IsServing() || nodes_[i]->replicator().state().removed) continue;
+    const std::vector<kv::Peer>& peers = nodes_[i]->replicator().peers();
     const auto refusals =
         static_cast<size_t>(std::count_if(peers.begin(), peers.end(), [](const kv::Peer& peer) {
           return !peer.is_retired() && peer.link().state() == kv::LinkState::kRefused;
@@ -447,9 +447,9 @@ bool World::IsSettled() const {
   for (const std::unique_ptr<Node>& node : nodes_) {
     if (!node->IsSettled() || node->disk()->IsDamaged() || node->HasUndoLog()) return false;
     // An element of an unfinished Sync waits for its header, even if that was lost with a disk.
-    const kv::DataState& data = node->replica().data_state();
+    const kv::DataState& data = node->replicator().data_state();
     if (data.sweeps > 0 && data.received.IsCoveredBy(data.version_vector)) return false;
-    if (data.sweeps != nodes_.front()->replica().data_state().sweeps) return false;
+    if (data.sweeps != nodes_.front()->replicator().data_state().sweeps) return false;
   }
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
@@ -480,13 +480,13 @@ std::string World::DescribeUnsettled() const {
       absl::StrAppend(&what, "\n  ", NodeId(i), " is down");
       continue;
     }
-    const kv::Replica& replica = nodes_[i]->replica();
-    absl::StrAppend(&what, "\n  ", ToString(replica.me()), " version vector {",
-                    ToString(replica.version_vector()), "} hash ",
-                    kv::ToHex(replica.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),
-                    " waiting writes, ", replica.data_state().sweeps, " keys to sweep",
-                    replica.readiness() == kv::Readiness::kReady ? "" : ", not ready");
-    for (const kv::Peer& peer : replica.peers()) {
+    const kv::Replicator& replicator = nodes_[i]->replicator();
+    absl::StrAppend(&what, "\n  ", ToString(replicator.me()), " version vector {",
+                    ToString(replicator.version_vector()), "} hash ",
+                    kv::ToHex(replicator.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),
+                    " waiting writes, ", replicator.data_state().sweeps, " keys to sweep",
+                    replicator.readiness() == kv::Readiness::kReady ? "" : ", not ready");
+    for (const kv::Peer& peer : replicator.peers()) {
       absl::StrAppend(&what, "\n    ", peer.address(), " state ", static_cast<int>(peer.link().state()), " ",
                       peer.link().detail(), " version vector {", ToString(peer.report().version_vector), "}");
     }
@@ -499,7 +499,7 @@ std::string World::DescribeUnsettled() const {
 uint64_t World::SettleUs() const {
   size_t entries = plan_.client_operations.size();
   for (const auto& node : nodes_) {
-    if (node->IsUp()) entries = std::max(entries, node->replica().ledger().size());
+    if (node->IsUp()) entries = std::max(entries, node->replicator().ledger().size());
   }
   return kSettleMs * 1000 + 2 * entries * (2 * plan_.latency_max_us + 2 * plan_.commit_max_us);
 }

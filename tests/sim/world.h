@@ -83,7 +83,7 @@ class World {
   // Returns a running member that can change this node's membership, preferably one without refused links.
   // Returns `node` if there is none.
   NodeIndex MemberBeside(NodeIndex node) const;
-  // Makes the node `at` add or remove `other`. The fault counts once the replica has applied the change.
+  // Makes the node `at` add or remove `other`. The fault counts once the replicator has applied the change.
   void ChangeMembers(NodeIndex at, NodeIndex other, Node::Change change, const std::string& fault);
   // Writes a key through the node with an additional client, so that the node makes a commit.
   void CauseCommit(NodeIndex node);

@@ -42,14 +42,14 @@ class ThreadsTest : public ::testing::Test {
     std::filesystem::remove_all(directory);
     stores_.push_back(RocksDbStorage::Open(directory, {}).value());
     TestNode::Settings settings;
-    settings.replica.node_id = id;
-    settings.replica.cluster = "c";
-    settings.replica.boot_id = stores_.size();
-    settings.replica.peer_addresses = std::move(peers);
-    settings.replica.incarnation_wait_ms = 0;
-    settings.replica.chunk_bytes = 256;  // Many reads for the reader.
-    settings.replica.durability = stores_.size() % 2 == 0 ? Durability::kSync : Durability::kInterval;
-    settings.replica.flush_interval_ms = 5;
+    settings.replicator.node_id = id;
+    settings.replicator.cluster = "c";
+    settings.replicator.boot_id = stores_.size();
+    settings.replicator.peer_addresses = std::move(peers);
+    settings.replicator.incarnation_wait_ms = 0;
+    settings.replicator.chunk_bytes = 256;  // Many reads for the reader.
+    settings.replicator.durability = stores_.size() % 2 == 0 ? Durability::kSync : Durability::kInterval;
+    settings.replicator.flush_interval_ms = 5;
     settings.driver.group_inputs_max = 7;  // A batch spans several groups.
     TestNode* const node = &nodes_.emplace_back(settings, stores_.back().get());
     RunUntil([&] { return node->driver()->readiness() == Readiness::kReady; });

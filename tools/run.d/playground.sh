@@ -63,14 +63,14 @@ build_core() {
   cd "$work"
   patch --quiet --fuzz=0 -p1 <tests/mutations/store.patch
   bash clients/diagram/embed.sh lamppost::diagram clients/diagram/*.{css,html,js} >clients/diagram/viewer_assets.h
-  compile replica services/{clock,kv/core/{value,store,replication}}/*.cc services/common/{error,text}.cc services/storage/{coding,testing/memory_storage}.cc &
+  compile replicator services/{clock,kv/core/{value,store,replication}}/*.cc services/common/{error,text}.cc services/storage/{coding,testing/memory_storage}.cc &
   compile diagram clients/diagram/*.cc
   wait $!
   compile node services/kv/core/{failover,node}/*.cc
   compile script services/kv/core/testing/*.cc tests/mutations/{mutation,linked}.cc &
   compile playground playground/*.cc
   wait $!
-  em++ -O1 -g0 "$cache"/{replica,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM -sMALLOC=emmalloc \
+  em++ -O1 -g0 "$cache"/{replicator,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM -sMALLOC=emmalloc \
     -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2
   wasm-opt -Oz --low-memory-unused --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"

@@ -552,7 +552,7 @@ void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
         ->type_name("FIELD");
   };
   CLI::App* explain =
-      app->add_subcommand("explain", "Explain a key's value: its origin, its replicas and its conflicts");
+      app->add_subcommand("explain", "Explain a key's value: its origin, its copies and its conflicts");
   explain->add_option("KEY", raw->arguments.key)->required();
   add_field(explain, "Show only the writes of this field or member");
   CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);

@@ -454,7 +454,7 @@ LoadEnd Loader::Finish() {
   if (bulk.status.ok() || in_flight_.empty()) return end;
   end.first_line = in_flight_.front().first_line;
   end.last_line = in_flight_.front().last_line;
-  // The write is done at one node, but not at the requested number of replicas.
+  // The write is done at one node, but not at the requested number of members.
   if (bulk.outcome == client::Outcome::kPending) end.lines_written += in_flight_.front().lines;
   for (size_t i = 1; i < in_flight_.size() && i <= bulk.sent_unanswered; ++i) {
     end.lines_unsure += in_flight_[i].lines;

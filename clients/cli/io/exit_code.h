@@ -9,7 +9,7 @@ enum ExitCode : int {
   kExitKeyNotFound = 1,
   kExitUsage = 2,
   kExitFailed = 3,           // The call had no effect.
-  kExitUnknown = 4,          // A write or call may have taken effect, or has fewer replicas than requested.
+  kExitUnknown = 4,          // A write or call may have taken effect, or is on fewer members than requested.
   kExitFunctionFailed = 5,   // The function has failed.
   kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
   kExitCopyDiffers = 7,      // An import or export has listed keys or features that will not work the same.

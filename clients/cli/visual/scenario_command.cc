@@ -503,7 +503,7 @@ absl::Status ScenarioRunner::CleanUp() {
 
 namespace {
 
-// Shorter than the time after which a third node relays missing writes (ReplicaOptions::relay_ms).
+// Shorter than the time after which a third node relays missing writes (ReplicatorOptions::relay_ms).
 constexpr int64_t kDelayMs = 700;
 constexpr int kItems = 6;
 

@@ -60,30 +60,30 @@ class Stopwatch {
 }  // namespace
 
 size_t PeerCounts::Members() const {
-  return replica_.member_count();
+  return replicator_.member_count();
 }
 
 size_t PeerCounts::Answering() const {
-  return std::ranges::count_if(replica_.peers(), [&](const Peer& peer) {
-    return !peer.is_retired() && replica_.members().IsAnswering(peer);
+  return std::ranges::count_if(replicator_.peers(), [&](const Peer& peer) {
+    return !peer.is_retired() && replicator_.members().IsAnswering(peer);
   });
 }
 
 VersionVector PeerCounts::LastWrites() const {
-  return replica_.LastWrites();
+  return replicator_.LastWrites();
 }
 
 // A report from before the present link may come from a process with another disk.
 size_t PeerCounts::Holding(const VersionVector& writes) const {
   const auto answers = [&](const Peer& peer) {
-    return replica_.members().IsAnswering(peer) && peer.last_answer_ms() >= peer.link().up_since_ms();
+    return replicator_.members().IsAnswering(peer) && peer.last_answer_ms() >= peer.link().up_since_ms();
   };
   VersionVector required;
   for (const auto& entry : writes) {
     const auto is_writer = [&](const Peer& peer) { return answers(peer) && peer.origin() == entry.first; };
-    if (std::ranges::none_of(replica_.peers(), is_writer)) required.Raise(entry.first, entry.second);
+    if (std::ranges::none_of(replicator_.peers(), is_writer)) required.Raise(entry.first, entry.second);
   }
-  return std::ranges::count_if(replica_.peers(), [&](const Peer& peer) {
+  return std::ranges::count_if(replicator_.peers(), [&](const Peer& peer) {
     return answers(peer) && required.IsCoveredBy(peer.report().durable_version_vector);
   });
 }
@@ -96,17 +96,17 @@ DriverMeter::DriverMeter()
 Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox)
     : options_(std::move(options)),
       node_(node),
-      replica_(&node->replica()),
+      replicator_(&node->replicator()),
       storage_(storage),
       outbox_(outbox),
-      data_(replica_, storage, /*needs_confirmation=*/node->failover() != nullptr) {}
+      data_(replicator_, storage, /*needs_confirmation=*/node->failover() != nullptr) {}
 
 Driver::~Driver() {
   Stop();
 }
 
 absl::Status Driver::Start() {
-  absl::SleepFor(absl::Milliseconds(replica_->StartDelayMs(UnixUs())));
+  absl::SleepFor(absl::Milliseconds(replicator_->StartDelayMs(UnixUs())));
   node_->Start({.now_us = MonotonicUs,
                 .has_unconfirmed = [this] { return route_.HasUnconfirmed(); },
                 .on_key_changes = options_.on_key_changes,
@@ -157,15 +157,15 @@ bool Driver::has_failover() const {
 }
 
 Durability Driver::durability() const {
-  return replica_->options().durability;
+  return replicator_->options().durability;
 }
 
 const EvictionOptions& Driver::eviction() const {
-  return replica_->options().eviction;
+  return replicator_->options().eviction;
 }
 
 RecentReads* Driver::recent_reads() const {
-  return replica_->evictor().recent_reads();
+  return replicator_->evictor().recent_reads();
 }
 
 void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
@@ -264,7 +264,7 @@ void Driver::RunQueries() {
     queries.swap(queries_);
   }
   if (failed_) return;
-  for (const auto& query : queries) query(*replica_);
+  for (const auto& query : queries) query(*replicator_);
 }
 
 void Driver::PostBetweenGroups(Query query) {
@@ -306,7 +306,7 @@ void Driver::RunBetweenGroups() {
     queries.swap(between_groups_);
   }
   if (failed_) return;
-  for (const Query& query : queries) query(*replica_);
+  for (const Query& query : queries) query(*replicator_);
 }
 
 // A call that waits for counters. If it is destroyed before End, it fails the call, so that no call hangs.
@@ -362,7 +362,7 @@ void Driver::ReserveCounters() {
 // Each group sends the heartbeats that are due, so this is also the time between the heartbeats of a quiet
 // node. One of them may stay unanswered before a peer counts as silent.
 uint64_t Driver::QuietTickMs() const {
-  return replica_->options().answer_fresh_ms / 2;
+  return replicator_->options().answer_fresh_ms / 2;
 }
 
 void Driver::AwaitInputs() {
@@ -505,7 +505,7 @@ void Driver::Prefetch(absl::Span<const Input> inputs) {
 
 void Driver::Poll(uint64_t now_ms) {
   next_poll_ms_ = now_ms + options_.tick_ms;
-  data_.version_vectors()->SetClusterWriteBound(replica_->ClusterWriteBound());
+  data_.version_vectors()->SetClusterWriteBound(replicator_->ClusterWriteBound());
   outbox_->Poll(now_ms);
 }
 
@@ -547,8 +547,8 @@ absl::Status Driver::Commit(const Output& output) {
   });
   if (!status.ok()) return status;
   read_clock_.EndGroup();
-  meter_.live_bytes.store(replica_->evictor().live_bytes(), std::memory_order_relaxed);
-  meter_.evicted_keys.store(replica_->evictor().evicted_keys(), std::memory_order_relaxed);
+  meter_.live_bytes.store(replicator_->evictor().live_bytes(), std::memory_order_relaxed);
+  meter_.evicted_keys.store(replicator_->evictor().evicted_keys(), std::memory_order_relaxed);
   if (!output.batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
@@ -689,7 +689,7 @@ void Driver::Dispatch(Output output, size_t announced_key_changes) {
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
   const absl::Span<const KeyChange> changes = output.key_changes;
   if (options_.on_key_changes) options_.on_key_changes(changes.subspan(announced_key_changes));
-  if (options_.on_group) options_.on_group(PeerCounts(replica_), changes);
+  if (options_.on_group) options_.on_group(PeerCounts(replicator_), changes);
   NoteResponsiveness();
 }
 
@@ -722,7 +722,7 @@ void Driver::HoldAnswer(const AppliedWrite& write, const absl::StatusOr<WriteRes
     --unanswered_writes_;
     unanswered_bytes_ -= bytes;
     if (result.ok() && result->version.counter != 0)
-      result->replicas = std::max(result->replicas, replica_->members().CountHolders(result->version));
+      result->replicas = std::max(result->replicas, replicator_->members().CountHolders(result->version));
     if (verdict == UnconfirmedAnswers::Verdict::kSend) return waiter->Done(result);
     waiter->Done(PrimaryLost("the node stopped being the primary before the write was confirmed"));
   };

@@ -57,7 +57,7 @@ namespace lamppost::kv {
 // Only declared, so that a change of replication does not recompile the Redis port.
 class Outbox;
 class RawNode;
-class Replica;
+class Replicator;
 struct Output;
 
 // The version of the route in which a gRPC call on keys runs at a pair. Unset in a cluster.
@@ -76,7 +76,7 @@ class WriteWaiter {
 // Counts members as of the latest commit. Driver's thread only.
 class PeerCounts {
  public:
-  explicit PeerCounts(const Replica* replica) : replica_(*replica) {}
+  explicit PeerCounts(const Replicator* replicator) : replicator_(*replicator) {}
 
   size_t Members() const;  // Including this node.
   size_t Answering() const;
@@ -87,7 +87,7 @@ class PeerCounts {
   size_t Holding(const VersionVector& writes) const;
 
  private:
-  const Replica& replica_;
+  const Replicator& replicator_;
 };
 
 struct DriverOptions {
@@ -144,7 +144,7 @@ struct DriverMeter {
 class Driver {
  public:
   using Task = std::function<void(RawNode*)>;
-  using Query = std::function<void(const Replica&)>;
+  using Query = std::function<void(const Replicator&)>;
   // The arguments of Propose.
   struct QueuedWrite {
     Proposal proposal;
@@ -163,10 +163,10 @@ class Driver {
   Driver(const Driver&) = delete;
   Driver& operator=(const Driver&) = delete;
 
-  // Commits the replica's first group, so that its clock can issue counters, and starts the thread. Blocks
-  // for Replica::StartDelayMs first.
+  // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
+  // for Replicator::StartDelayMs first.
   absl::Status Start();
-  // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replica's clock.
+  // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replicator's clock.
   // Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
   void Stop();
 
@@ -198,10 +198,10 @@ class Driver {
   // As Post, for the tasks of client calls: returns RESOURCE_EXHAUSTED (OVERLOADED) if too many tasks wait,
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
-  // As PostCall, for a task that only looks at the replica. It does not wait for the end of a long command.
+  // As PostCall, for a task that only looks at the replicator. It does not wait for the end of a long command.
   absl::Status PostQuery(Query query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
-  // replica's state exactly. Drops it after Stop.
+  // replicator's state exactly. Drops it after Stop.
   void PostBetweenGroups(Query query);
   // Runs the task within the next group, ahead of the queued inputs, so that a load does not delay
   // heartbeats. Errors as for PostCall. REQUIRES: there is a Failover.
@@ -326,7 +326,7 @@ class Driver {
 
   const DriverOptions options_;
   RawNode* const node_;
-  const Replica* const replica_;
+  const Replicator* const replicator_;
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedData data_;

@@ -11,7 +11,7 @@ namespace lamppost::kv {
 
 struct WitnessCall;
 
-// Sends the replica's messages. Called on the driver's thread. Must not block.
+// Sends the replicator's messages. Called on the driver's thread. Must not block.
 class Outbox {
  public:
   virtual ~Outbox() = default;
@@ -31,11 +31,11 @@ class Outbox {
   virtual bool IsQuiet(uint64_t /*ms*/) const { return false; }
 };
 
-// A filter between the links and the replica, for injected faults. Called on the driver's thread.
+// A filter between the links and the replicator, for injected faults. Called on the driver's thread.
 class Ingress {
  public:
   virtual ~Ingress() = default;
-  // Whether the replica receives the message; otherwise it is lost.
+  // Whether the replicator receives the message; otherwise it is lost.
   virtual bool Admits(const SyncMessage& message) = 0;
   virtual bool Admits(const SyncAnswer& answer) = 0;
 };

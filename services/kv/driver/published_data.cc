@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/synchronization/mutex.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 namespace lamppost::kv {
 
@@ -67,8 +67,8 @@ class PublishedData::SharedSnapshot : public Store {
   Pointer snapshot_ ABSL_GUARDED_BY(mutex_);
 };
 
-PublishedData::PublishedData(const Replica* replica, const Store* committed, bool needs_confirmation)
-    : replica_(*replica),
+PublishedData::PublishedData(const Replicator* replicator, const Store* committed, bool needs_confirmation)
+    : replicator_(*replicator),
       committed_(*committed),
       needs_confirmation_(needs_confirmation),
       store_(std::make_unique<SharedSnapshot>(committed->Snapshot())) {}
@@ -80,14 +80,14 @@ const Store* PublishedData::store() const {
 }
 
 void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited) {
-  const Readiness readiness = replica_.readiness();
+  const Readiness readiness = replicator_.readiness();
   if (output.batch.empty() && state == latest_state_ && readiness == latest_readiness_) return;
   latest_state_ = state;
   latest_readiness_ = readiness;
   if (state != NodeState::kServing) state_ = state;
   uint64_t next_expiry_unix_ms = output.next_expiry_unix_ms;
-  VersionVector last_writes = replica_.LastWrites();
-  const uint64_t own_counter = last_writes.At(replica_.me());
+  VersionVector last_writes = replicator_.LastWrites();
+  const uint64_t own_counter = last_writes.At(replicator_.me());
   if (!waiting_.empty() && waiting_.back().awaited == awaited &&
       (!needs_confirmation_ || waiting_.back().own_counter == own_counter)) {
     next_expiry_unix_ms = std::min(next_expiry_unix_ms, waiting_.back().next_expiry_unix_ms);
@@ -95,8 +95,8 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
     flushed_views_ = std::min(flushed_views_, waiting_.size());
   }
   waiting_.push_back({awaited, next_expiry_unix_ms, state, readiness, committed_.Snapshot(),
-                      replica_.version_vector(), std::move(last_writes),
-                      replica_.data_state().key_gc_watermark, own_counter, !needs_confirmation_});
+                      replicator_.version_vector(), std::move(last_writes),
+                      replicator_.data_state().key_gc_watermark, own_counter, !needs_confirmation_});
 }
 
 void PublishedData::Confirm(uint64_t counter) {
@@ -130,7 +130,7 @@ void PublishedData::Publish(uint64_t flushed) {
 }
 
 void PublishedData::ShowVectors(const View& view) {
-  version_vectors_.SetLists(replica_.floors(), replica_.data_state().dictionary.origins);
+  version_vectors_.SetLists(replicator_.floors(), replicator_.data_state().dictionary.origins);
   version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot));
   version_vectors_.Publish(view.version_vector);
 }

@@ -27,13 +27,13 @@
 
 namespace lamppost::kv {
 
-class Replica;
+class Replicator;
 struct Output;
 
 class PublishedData {
  public:
   // Both pointers must outlive this object. needs_confirmation: the node belongs to a pair.
-  PublishedData(const Replica* replica, const Store* committed, bool needs_confirmation);
+  PublishedData(const Replicator* replicator, const Store* committed, bool needs_confirmation);
   ~PublishedData();
 
   const Store* store() const;
@@ -71,7 +71,7 @@ class PublishedData {
 
   void ShowVectors(const View& view);
 
-  const Replica& replica_;
+  const Replicator& replicator_;
   const Store& committed_;
   const bool needs_confirmation_;
   const std::unique_ptr<SharedSnapshot> store_;

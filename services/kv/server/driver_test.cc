@@ -152,11 +152,11 @@ Proposal Put(const std::string& key) {
 
 class DriverTest : public ::testing::Test {
  protected:
-  void Start(DriverOptions options = {}, ReplicaOptions replica_options = {}) {
-    replica_options.node_id = "A";
-    replica_options.cluster = "test";
-    replica_options.boot_id = 1;
-    node_ = RawNode::Open(replica_options, &storage_).value();
+  void Start(DriverOptions options = {}, ReplicatorOptions replicator_options = {}) {
+    replicator_options.node_id = "A";
+    replicator_options.cluster = "test";
+    replicator_options.boot_id = 1;
+    node_ = RawNode::Open(replicator_options, &storage_).value();
     options.on_fatal_error = [this](const absl::Status&) { fatal_.Notify(); };
     driver_ = std::make_unique<Driver>(options, node_.get(), &storage_, &outbox_);
     ASSERT_TRUE(driver_->Start().ok());
@@ -174,7 +174,7 @@ class DriverTest : public ::testing::Test {
 
   // Starts a driver that sends a peer three chunks with a key each. The read of the second one blocks.
   void StartWithBlockedCatchUp() {
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.peer_addresses = {"b"};
     options.incarnation_wait_ms = 0;
     options.chunk_bytes = 1;
@@ -201,7 +201,7 @@ class DriverTest : public ::testing::Test {
     bool is_live = false;
     absl::Notification checked;
     driver_->Post([&](RawNode* node) {
-      is_live = node->replica().peers()[0].link().state() == LinkState::kLive;
+      is_live = node->replicator().peers()[0].link().state() == LinkState::kLive;
       checked.Notify();
     });
     checked.WaitForNotification();
@@ -331,7 +331,7 @@ TEST_F(DriverTest, WakesUpRarelyWhileTheOutboxIsQuiet) {
   EXPECT_TRUE(testing::Await([&] { return outbox_.polls - before > 20; }));
 }
 
-// Between groups, the replica's state must not include writes that have not been committed.
+// Between groups, the replicator's state must not include writes that have not been committed.
 TEST_F(DriverTest, SmallAmendmentsOfALargeValueDoNotAllShareAGroup) {
   DriverOptions options;
   options.group_bytes_max = 1000;
@@ -353,7 +353,7 @@ TEST_F(DriverTest, SmallAmendmentsOfALargeValueDoNotAllShareAGroup) {
   EXPECT_GT(storage_.commits(), commits + 10);
 }
 
-TEST_F(DriverTest, StoreMatchesTheReplicaStateBetweenCommitGroups) {
+TEST_F(DriverTest, StoreMatchesTheReplicatorStateBetweenCommitGroups) {
   Start();
   Waiter blocker;
   Block(&blocker);
@@ -362,10 +362,10 @@ TEST_F(DriverTest, StoreMatchesTheReplicaStateBetweenCommitGroups) {
   absl::Notification last;
   for (size_t i = 0; i < waiters.size(); ++i) {
     driver_->Propose(Put("k"), 1, &waiters[i]);
-    driver_->PostBetweenGroups([&, i](const Replica& replica) {
+    driver_->PostBetweenGroups([&, i](const Replicator& replicator) {
       const auto stored = storage_.Get(Space::kMeta, kStateKey);
       const uint64_t max_write = DecodeState(**stored)->max_write;
-      seen.emplace_back(replica.state().max_write, max_write);
+      seen.emplace_back(replicator.state().max_write, max_write);
       if (i + 1 == waiters.size()) last.Notify();
     });
   }
@@ -430,7 +430,7 @@ TEST_F(DriverTest, DestroysATaskPostedAfterStop) {
   Start();
   driver_->Stop();
   auto turn = std::make_shared<int>(0);
-  driver_->PostBetweenGroups([turn](const Replica&) {});
+  driver_->PostBetweenGroups([turn](const Replicator&) {});
   EXPECT_EQ(turn.use_count(), 1);
 }
 
@@ -474,7 +474,7 @@ TEST_F(DriverTest, KeepsRejectingWritesWhileTheFreeSpaceIsUnknown) {
 }
 
 TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.durability = Durability::kInterval;
   options.flush_interval_ms = 20;
   Start({}, options);
@@ -486,7 +486,7 @@ TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
   for (const absl::Time deadline = absl::Now() + absl::Seconds(20); !is_durable && absl::Now() < deadline;) {
     absl::Notification checked;
     driver_->Post([&](RawNode* node) {
-      is_durable = node->replica().durable_version_vector().Covers(version);
+      is_durable = node->replicator().durable_version_vector().Covers(version);
       checked.Notify();
     });
     checked.WaitForNotification();
@@ -495,7 +495,7 @@ TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
 }
 
 TEST_F(DriverTest, ReportsAFatalErrorIfAFlushFails) {
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.durability = Durability::kInterval;
   options.flush_interval_ms = 20;
   Start({}, options);
@@ -526,10 +526,10 @@ TEST_F(DriverTest, StopReleasesUnusedReservedCounters) {
   Start();
   driver_->Stop();
   const uint64_t last = node_->clock()->now();
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.node_id = "A";
   options.cluster = "test";
-  absl::StatusOr<std::unique_ptr<Replica>> again = Replica::Open(options, &storage_);
+  absl::StatusOr<std::unique_ptr<Replicator>> again = Replicator::Open(options, &storage_);
   ASSERT_TRUE(again.ok());
   EXPECT_EQ((*again)->clock()->now(), last);
 }
@@ -550,7 +550,7 @@ class StampingWaiter : public Waiter {
 };
 
 TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.node_id = "A";
   options.cluster = "test";
   options.boot_id = 1;
@@ -564,7 +564,7 @@ TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
   driver_->Stop();
   EXPECT_EQ(ErrorReason(waiter.Await().status()), "SHUTTING_DOWN");
   driver_.reset();
-  const absl::StatusOr<std::unique_ptr<Replica>> next = Replica::Open(options, &storage_);
+  const absl::StatusOr<std::unique_ptr<Replicator>> next = Replicator::Open(options, &storage_);
   ASSERT_TRUE(next.ok());
   EXPECT_GE((*next)->state().clock_limit, waiter.stamp());
 }

@@ -80,7 +80,7 @@ v1::NodeState ToProto(NodeState state) {
   return v1::NODE_STATE_UNSPECIFIED;
 }
 
-// The enum has a value for the reason of each error that Replica::WriteRefusal returns.
+// The enum has a value for the reason of each error that Replicator::WriteRefusal returns.
 v1::WriteRefusal WriteRefusalOf(const absl::Status& error) {
   v1::WriteRefusal refusal = v1::WRITE_REFUSAL_UNSPECIFIED;
   v1::WriteRefusal_Parse(absl::StrCat("WRITE_REFUSAL_", ErrorReason(error)), &refusal);
@@ -93,23 +93,23 @@ uint64_t StoreBytes(const RocksDbStorage& storage) {
 }
 
 // A snapshot is not compressed, and has no replaced versions. So the size of the store says little about it.
-uint64_t EstimateSnapshotBytes(const Replica& replica) {
-  return replica.evictor().live_bytes() + replica.data_state().tombstones * LiveBytesOf(0, 0) +
-         replica.ledger().bytes();
+uint64_t EstimateSnapshotBytes(const Replicator& replicator) {
+  return replicator.evictor().live_bytes() + replicator.data_state().tombstones * LiveBytesOf(0, 0) +
+         replicator.ledger().bytes();
 }
 
 // Returns how far the peer is behind this node, in counters.
-uint64_t LagOf(const Peer& peer, const Replica& replica) {
+uint64_t LagOf(const Peer& peer, const Replicator& replicator) {
   uint64_t lag = 0;
-  for (const auto& [origin, counter] : replica.version_vector()) {
+  for (const auto& [origin, counter] : replicator.version_vector()) {
     const uint64_t theirs = peer.report().version_vector.At(origin);
     if (theirs < counter) lag = std::max(lag, counter - theirs);
   }
   return lag;
 }
 
-void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::PeerStatus* status) {
-  const bool is_silent = peer.link().state() == LinkState::kLive && !replica.members().IsAnswering(peer);
+void FillPeer(const Replicator& replicator, const Peer& peer, uint64_t now_ms, v1::PeerStatus* status) {
+  const bool is_silent = peer.link().state() == LinkState::kLive && !replicator.members().IsAnswering(peer);
   status->set_node_id(peer.node_id());
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
@@ -120,7 +120,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
     if (peer.last_refusal() == Refusal::kNotAtAddress)
       status->set_detail("the peer does not reach this node at its address");
   }
-  status->set_lag(LagOf(peer, replica));
+  status->set_lag(LagOf(peer, replicator));
   status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
   status->set_divergent_buckets(peer.link().repair().divergent_buckets());
@@ -159,58 +159,58 @@ void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {
   pair->mutable_loss()->set_node_to_force(status.loss->node_to_force);
 }
 
-void FillRedis(const Replica& replica, v1::RedisStatus* redis) {
-  redis->set_maxmemory_bytes(replica.options().eviction.live_bytes_max);
-  redis->set_maxmemory_policy(NameOf(replica.options().eviction.policy));
-  redis->set_maxmemory_reached(replica.evictor().IsFull());
+void FillRedis(const Replicator& replicator, v1::RedisStatus* redis) {
+  redis->set_maxmemory_bytes(replicator.options().eviction.live_bytes_max);
+  redis->set_maxmemory_policy(NameOf(replicator.options().eviction.policy));
+  redis->set_maxmemory_reached(replicator.evictor().IsFull());
 }
 
 }  // namespace
 
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
+void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response) {
-  const Origin self = replica.me();
+  const Origin self = replicator.me();
   response->set_node_id(self.node_id);
   response->set_incarnation(self.incarnation);
   response->set_cluster(facts.cluster);
-  if (replica.cluster_id().is_final) response->set_cluster_id(replica.cluster_id().ToHex());
+  if (replicator.cluster_id().is_final) response->set_cluster_id(replicator.cluster_id().ToHex());
   response->set_version(facts.version);
   response->set_is_witness(facts.is_witness);
-  ToProto(replica.version_vector(), response->mutable_version_vector());
-  response->set_keys(replica.data_state().keys);
-  response->set_tombstones(replica.data_state().tombstones);
-  response->set_content_hash(ToHex(replica.data_state().hash.Total()));
-  response->set_recounting(replica.data_state().recounts > 0);
-  response->set_stable(replica.Stable());
-  const std::vector<Peer>& peers = replica.peers();
+  ToProto(replicator.version_vector(), response->mutable_version_vector());
+  response->set_keys(replicator.data_state().keys);
+  response->set_tombstones(replicator.data_state().tombstones);
+  response->set_content_hash(ToHex(replicator.data_state().hash.Total()));
+  response->set_recounting(replicator.data_state().recounts > 0);
+  response->set_stable(replicator.Stable());
+  const std::vector<Peer>& peers = replicator.peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     if (peers[i].is_retired()) continue;
     v1::PeerStatus* const status = response->add_peers();
-    FillPeer(replica, peers[i], now_ms, status);
+    FillPeer(replicator, peers[i], now_ms, status);
     if (i >= lags.size()) continue;
     if (lags[i].writes) status->set_lag_writes(*lags[i].writes);
     status->set_lag_ms(lags[i].ms);
     status->set_lead_ms(lags[i].lead_ms);
   }
-  response->set_converged(replica.Converged());
-  response->set_conflicts(replica.ledger().conflicts());
+  response->set_converged(replicator.Converged());
+  response->set_conflicts(replicator.ledger().conflicts());
   response->set_durability(facts.durability);
   response->set_uptime_ms(now_ms - facts.started_ms);
-  response->set_gc_watermark(replica.data_state().gc_watermark.Max());
-  for (const StabilityBlocker& blocker : replica.members().StabilityBlockers()) {
+  response->set_gc_watermark(replicator.data_state().gc_watermark.Max());
+  for (const StabilityBlocker& blocker : replicator.members().StabilityBlockers()) {
     v1::StabilityBlocker* const message = response->add_blocked_by();
     message->set_node_id(blocker.node_id);
     message->set_address(blocker.address);
     message->set_detail(blocker.detail);
   }
-  response->set_filling(replica.IsFilling());
-  response->set_clock_kind(replica.options().clock == ClockKind::kHybrid ? v1::CLOCK_KIND_HYBRID
+  response->set_filling(replicator.IsFilling());
+  response->set_clock_kind(replicator.options().clock == ClockKind::kHybrid ? v1::CLOCK_KIND_HYBRID
                                                                          : v1::CLOCK_KIND_LOGICAL);
-  response->set_removed(replica.local_state().removed);
-  response->set_ledger_entries(replica.ledger().size());
-  response->set_ledger_open(replica.ledger().open());
-  response->set_ledger_dropped(replica.ledger().dropped());
-  if (const auto refusal = replica.WriteRefusal()) response->set_write_refusal(WriteRefusalOf(*refusal));
+  response->set_removed(replicator.local_state().removed);
+  response->set_ledger_entries(replicator.ledger().size());
+  response->set_ledger_open(replicator.ledger().open());
+  response->set_ledger_dropped(replicator.ledger().dropped());
+  if (const auto refusal = replicator.WriteRefusal()) response->set_write_refusal(WriteRefusalOf(*refusal));
 }
 
 namespace {
@@ -270,8 +270,8 @@ LedgerLimits LedgerLimitsFor(uint64_t memory_bytes_max, uint64_t disk_bytes) {
   return limits;
 }
 
-ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
-  ReplicaOptions options;
+ReplicatorOptions MakeReplicatorOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
+  ReplicatorOptions options;
   options.node_id = settings.node_id;
   options.cluster = settings.cluster;
   options.replaces_store = IsUnfilledReplacement(storage);
@@ -299,9 +299,9 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
 
 // Checks --peers without the addresses of removed members. A store that replaces a damaged one does not know
 // yet which members are gone.
-absl::Status CheckPeersOfStore(const Settings& settings, const Replica& replica) {
-  if (replica.options().replaces_store) return absl::OkStatus();
-  const std::vector<Peer>& peers = replica.peers();
+absl::Status CheckPeersOfStore(const Settings& settings, const Replicator& replicator) {
+  if (replicator.options().replaces_store) return absl::OkStatus();
+  const std::vector<Peer>& peers = replicator.peers();
   std::vector<Address> listed = settings.peers;
   std::erase_if(listed, [&](const Address& address) {
     return std::ranges::any_of(peers, [&](const Peer& peer) {
@@ -410,21 +410,21 @@ absl::Status Node::OpenStorage() {
   return absl::OkStatus();
 }
 
-absl::Status Node::OpenReplica() {
+absl::Status Node::OpenReplicator() {
   boot_id_ = RandomNumber();
   absl::StatusOr<std::unique_ptr<RawNode>> raw_node =
-      RawNode::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get(), settings_.failover,
+      RawNode::Open(MakeReplicatorOptions(settings_, *storage_, boot_id_), storage_.get(), settings_.failover,
                     settings_.witness ? NodeUrl(settings_, *settings_.witness) : "");
   if (!raw_node.ok()) return raw_node.status();
   raw_node_ = *std::move(raw_node);
-  replica_ = &raw_node_->replica();
+  replicator_ = &raw_node_->replicator();
   failover_ = raw_node_->failover();
-  return CheckPeersOfStore(settings_, *replica_);
+  return CheckPeersOfStore(settings_, *replicator_);
 }
 
 absl::Status Node::Open() {
   if (absl::Status status = OpenStorage(); !status.ok()) return status;
-  if (absl::Status status = OpenReplica(); !status.ok()) return status;
+  if (absl::Status status = OpenReplicator(); !status.ok()) return status;
   facts_.version = kVersion;
   facts_.cluster = settings_.cluster;
   facts_.is_witness = settings_.is_witness;
@@ -456,14 +456,14 @@ absl::Status Node::Open() {
   };
   driver_options.on_publish = [this] {
     if (redis_server_ != nullptr) redis_server_->OnPublish();
-    node_context_->set_incarnation(replica_->me().incarnation);
+    node_context_->set_incarnation(replicator_->me().incarnation);
     FollowRoute();
     UpdateHealth();
     ReportAlive();
   };
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {
-    faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replica_, outbox, [this](TracePoint mark) {
+    faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replicator_, outbox, [this](TracePoint mark) {
       traces_->Publish({{std::move(mark)}, 0});
     });
     outbox = faults_.get();
@@ -684,10 +684,10 @@ void Node::StopFailover() {
   if (!is_running_ || !driver_->PostToFailover([](RawNode* node) { node->Leave(); }).ok()) return;
   Await(settings_.failover->stop_ms(), [this] {
     const auto may_catch_up = [this](const Peer& peer) {
-      return replica_->members().IsAnswering(peer) && !peer.needs_unreadable_data();
+      return replicator_->members().IsAnswering(peer) && !peer.needs_unreadable_data();
     };
     const bool is_election_stuck = failover_->status().primary.empty() && delivery().has_stuck_peer &&
-                                   std::ranges::none_of(replica_->peers(), may_catch_up);
+                                   std::ranges::none_of(replicator_->peers(), may_catch_up);
     return failover_->HasStopped() || is_election_stuck;
   });
   Await(kLastHeartbeatMs, [this, stopped_ms = MonotonicMs()] { return !links_->IsSendingSince(stopped_ms); });
@@ -696,16 +696,16 @@ void Node::StopFailover() {
 // gRPC clients may still write, so the node waits only for the writes up to now.
 void Node::DeliverOwnWrites() {
   Await(settings_.drain_ms, [this, writes = std::make_shared<std::optional<VersionVector>>()] {
-    if (!*writes) *writes = replica_->LastWrites();
+    if (!*writes) *writes = replicator_->LastWrites();
     const auto awaits = [&](const Peer& peer) {
       const auto lacks = [&](const VersionVector::Entry& entry) {
         return entry.first.node_id == settings_.node_id &&
                peer.report().version_vector.At(entry.first) < entry.second;
       };
-      return replica_->members().IsAnswering(peer) && peer.link().state() != LinkState::kRefused &&
+      return replicator_->members().IsAnswering(peer) && peer.link().state() != LinkState::kRefused &&
              !peer.needs_unreadable_data() && std::ranges::any_of(**writes, lacks);
     };
-    return std::ranges::none_of(replica_->peers(), awaits);
+    return std::ranges::none_of(replicator_->peers(), awaits);
   });
 }
 
@@ -738,30 +738,30 @@ void Node::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
 
 void Node::CallWitness(const WitnessCall& call) {
   WitnessCaller caller = {settings_.cluster, settings_.node_id, {}};
-  for (const Peer& peer : replica_->peers()) {
+  for (const Peer& peer : replicator_->peers()) {
     if (!peer.is_retired()) caller.peer_ids.push_back(peer.node_id());
   }
   witness_link_->Send(call, std::move(caller), MonotonicMs());
 }
 
 void Node::Poll(uint64_t now_ms) {
-  node_context_->set_incarnation(replica_->me().incarnation);
+  node_context_->set_incarnation(replicator_->me().incarnation);
   PollDamage(now_ms);
-  lag_watch_.Update(*replica_, now_ms);
+  lag_watch_.Update(*replicator_, now_ms);
   ObserveActivity(now_ms);
   const uint64_t counter = raw_node_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
-  snapshot_bytes_ = EstimateSnapshotBytes(*replica_);
+  snapshot_bytes_ = EstimateSnapshotBytes(*replicator_);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
-  links_->Poll(replica_->peers(), now_ms);
+  links_->Poll(replicator_->peers(), now_ms);
   ShareSettings(now_ms);
   if (predecessors_ != nullptr) predecessors_->Poll(now_ms);
 }
 
 // A peer that accepts this node's Syncs knows it as a member, and so keeps its settings.
 void Node::ShareSettings(uint64_t now_ms) {
-  const std::vector<Peer>& peers = replica_->peers();
+  const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     if (peers[i].link().IsReplicating() && peers[i].last_refusal() == Refusal::kNone)
       links_->Share(i, shared_settings_->Own(), now_ms);
@@ -770,7 +770,7 @@ void Node::ShareSettings(uint64_t now_ms) {
 
 // Unless a node announces another address, clients are sent to the host at which its peer reaches it.
 void Node::LearnAddresses(const v1::ShareSettingsRequest& of_peer) {
-  const std::vector<Peer>& peers = replica_->peers();
+  const std::vector<Peer>& peers = replicator_->peers();
   const auto peer = std::ranges::find_if(peers, [&](const Peer& each) {
     return !each.is_retired() && each.node_id() == of_peer.clock().node_id();
   });
@@ -830,12 +830,12 @@ void Node::PollDamage(uint64_t now_ms) {
     next_scrub_ms_ = now_ms + kScrubPauseMs;
     scrubber_->Request([](const absl::Status&) {});
   }
-  const auto any_peer = [this](auto holds) { return std::ranges::any_of(replica_->peers(), holds); };
+  const auto any_peer = [this](auto holds) { return std::ranges::any_of(replicator_->peers(), holds); };
   if (!is_handing_over_) return;
   raw_node_->RefuseWritesForGood(ShuttingDown());
   if (!hand_over_ms_) hand_over_ms_ = now_ms;
   const auto has_all = [this](const Peer& peer) {
-    return replica_->version_vector().IsCoveredBy(peer.report().version_vector);
+    return replicator_->version_vector().IsCoveredBy(peer.report().version_vector);
   };
   const auto receives = [](const Peer& peer) {
     return peer.link().IsReplicating() && !peer.needs_unreadable_data();
@@ -846,12 +846,12 @@ void Node::PollDamage(uint64_t now_ms) {
 
 void Node::UpdateDelivery() {
   Delivery delivery;
-  delivery.owed = OwedWrites::Of(settings_.node_id, replica_->local_state(), replica_->data_state(),
+  delivery.owed = OwedWrites::Of(settings_.node_id, replicator_->local_state(), replicator_->data_state(),
                                  settings_.failover.has_value());
-  delivery.last_writes = replica_->LastWrites();
-  delivery.is_decided = replica_->IsIncarnationDecided();
-  for (const Peer& peer : replica_->peers()) {
-    if (!replica_->members().IsAnswering(peer)) continue;
+  delivery.last_writes = replicator_->LastWrites();
+  delivery.is_decided = replicator_->IsIncarnationDecided();
+  for (const Peer& peer : replicator_->peers()) {
+    if (!replicator_->members().IsAnswering(peer)) continue;
     delivery.reaches_peer = true;
     if (peer.last_refusal() != Refusal::kNone) continue;
     (peer.needs_unreadable_data() ? delivery.has_stuck_peer : delivery.has_receiving_peer) = true;
@@ -869,14 +869,14 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
   const auto refuse = [](const char* reason, absl::string_view why) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reason, why);
   };
-  if (owed.cluster_id.IsForeignTo(replica_->cluster_id())) {
+  if (owed.cluster_id.IsForeignTo(replicator_->cluster_id())) {
     return refuse(reasons::kClusterMismatch,
-                  absl::StrCat("it belongs to the cluster with the id ", replica_->cluster_id().ToHex()));
+                  absl::StrCat("it belongs to the cluster with the id ", replicator_->cluster_id().ToHex()));
   }
-  if (absl::Status status = replica_->CheckCanFill(caller); !status.ok()) return status;
+  if (absl::Status status = replicator_->CheckCanFill(caller); !status.ok()) return status;
   if (absl::Status status = damage(); !status.ok()) return status;
   if (AreFilesDeleted()) return refuse(reasons::kFilesDeleted, "files of its store were deleted");
-  if (!owed.AreHeldBy(replica_->me(), replica_->version_vector()))
+  if (!owed.AreHeldBy(replicator_->me(), replicator_->version_vector()))
     return refuse(reasons::kMemberNotInSync, "it lacks writes of the damaged store");
   if (owed.may_be_incomplete && failover_ && failover_->status().primary != settings_.node_id) {
     return refuse(reasons::kMemberNotInSync,
@@ -890,14 +890,14 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
 
 // A node is quiet if no client is active and all members have the same data on stable storage.
 bool Node::IsQuiet(uint64_t ms) const {
-  const bool is_settled = driver_->state() == NodeState::kServing && replica_->Converged() &&
-                          replica_->Stable() >= replica_->data_state().max_write;
+  const bool is_settled = driver_->state() == NodeState::kServing && replicator_->Converged() &&
+                          replicator_->Stable() >= replicator_->data_state().max_write;
   const bool has_events = had_events_ || raw_node_->clock()->now() != polled_counter_;
-  if (!is_settled || has_events || !replica_->held_replies().empty() || traces_->HasCallers()) return false;
+  if (!is_settled || has_events || !replicator_->held_replies().empty() || traces_->HasCallers()) return false;
   // A copy of a member repeats its greeting. To tell it from the member, this node needs recent answers of
   // the member, and so frequent heartbeats.
-  if (MonotonicMs() - last_refusal_ms_ < 2 * replica_->options().refused_retry_ms) return false;
-  return UnixMs() + ms < replica_->FirstExpiryUnixMs();
+  if (MonotonicMs() - last_refusal_ms_ < 2 * replicator_->options().refused_retry_ms) return false;
+  return UnixMs() + ms < replicator_->FirstExpiryUnixMs();
 }
 
 // Reads the disk, so it must not run on the driver's thread. If files of the store are deleted, a snapshot
@@ -925,7 +925,7 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
       MissingBackupBytes(settings_.backup_directory, snapshot_bytes_, directory, room_bytes));
 }
 
-std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
+std::function<void(const Replicator&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
   v1::StatusResponse of_disk;
   FillDiskAndBackup(&of_disk);
@@ -934,14 +934,14 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
   if (settings_.is_witness && secrets.size() > 1) witnessed = WitnessedClusterIds(*storage_);
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
           store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
-          with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
+          with_activity = request.with_activity()](const Replicator&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));
     for (const std::string& path : set_aside) response->add_set_aside(path);
     response->MergeFrom(of_disk);
     if (response->has_backup())
-      response->mutable_backup()->set_refused(!CheckNotOutdated(*replica_, *driver_).ok());
+      response->mutable_backup()->set_refused(!CheckNotOutdated(*replicator_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
       if (peer.health() != v1::HEALTH_UNREACHABLE || peer.refusal() == v1::SYNC_REFUSAL_STORAGE)
         shared_settings_->FillPeer(&peer);
@@ -955,7 +955,7 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
 }
 
 void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const {
-  FillStatus(facts_, MonotonicMs(), *replica_, lags, response);
+  FillStatus(facts_, MonotonicMs(), *replicator_, lags, response);
   response->set_state(ToProto(Health()));
   if (faults_) response->set_link_faults(faults_->count());
   response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
@@ -966,7 +966,7 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
   response->set_files_deleted(AreFilesDeleted());
   if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
-  if (settings_.redis) FillRedis(*replica_, response->mutable_redis());
+  if (settings_.redis) FillRedis(*replicator_, response->mutable_redis());
   JudgeHealth(response);
 }
 

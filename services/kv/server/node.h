@@ -1,4 +1,4 @@
-// A complete node: storage, replica, driver, links and gRPC server, started in order and stopped in reverse.
+// A complete node: storage, replicator, driver, links and gRPC server, started in order and stopped in reverse.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 
@@ -17,7 +17,7 @@
 #include "services/kv/core/failover/failover.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/node_state.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/driver/driver.h"
@@ -48,7 +48,7 @@
 
 namespace lamppost::kv {
 
-// The parts of the answer to KvService.Status that the replica does not know.
+// The parts of the answer to KvService.Status that the replicator does not know.
 struct NodeFacts {
   std::string version;
   std::string cluster;
@@ -57,9 +57,9 @@ struct NodeFacts {
   bool is_witness = false;
 };
 
-// Fills in the answer to KvService.Status, as far as the replica knows it. `lags`: the lags of
-// replica.peers() in order; the last ones may be missing.
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
+// Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
+// replicator.peers() in order; the last ones may be missing.
+void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
 
 // Provided by the owner of the node. The functions are called on any thread and must not call back.
@@ -74,8 +74,8 @@ struct NodeEnvironment {
 // How far a node has passed on its writes.
 struct Delivery {
   OwedWrites owed;
-  VersionVector last_writes;  // As in Replica.
-  bool is_decided = false;    // As Replica::IsIncarnationDecided.
+  VersionVector last_writes;  // As in Replicator.
+  bool is_decided = false;    // As Replicator::IsIncarnationDecided.
   bool reaches_peer = false;
   bool has_stuck_peer = false;      // A peer accepts this node's Syncs, but needs data that it cannot read.
   bool has_receiving_peer = false;  // A peer accepts them, and is not stuck.
@@ -83,7 +83,7 @@ struct Delivery {
 
 class Node : private Outbox {
  public:
-  // Opens the storage and the replica, and starts to serve. Errors as for RocksDbStorage::Open, Replica::Open
+  // Opens the storage and the replicator, and starts to serve. Errors as for RocksDbStorage::Open, Replicator::Open
   // and Server::Start.
   static absl::StatusOr<std::unique_ptr<Node>> Start(const Settings& settings, NodeEnvironment environment);
 
@@ -128,7 +128,7 @@ class Node : private Outbox {
   // Returns the gate of the users, or null if the node has none.
   security::Gate* UsersGate() const;
   absl::Status OpenStorage();
-  absl::Status OpenReplica();
+  absl::Status OpenReplicator();
   absl::Status Serve();
   void CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials);
   void CreateRedisServer();
@@ -140,7 +140,7 @@ class Node : private Outbox {
   void Await(uint64_t timeout_ms, std::function<bool()> holds);
   NodeState Health() const;
   // See KvServiceImpl::StatusFn.
-  std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus(
+  std::function<void(const Replicator&, v1::StatusResponse*)> PrepareStatus(
       const v1::StatusRequest& request) const;
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
@@ -170,7 +170,7 @@ class Node : private Outbox {
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<RawNode> raw_node_;
-  const Replica* replica_ = nullptr;      // These two are views of raw_node_.
+  const Replicator* replicator_ = nullptr;      // These two are views of raw_node_.
   const Failover* failover_ = nullptr;    // Null unless Settings::failover is set.
   std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;

@@ -10,7 +10,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/full_sync.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 namespace lamppost::kv {
 namespace {
@@ -107,11 +107,11 @@ absl::Status Scrubber::RunPass() {
 
 absl::Status Scrubber::CheckContent() {
   auto pending = std::make_shared<PendingSnapshot>();
-  driver_->PostBetweenGroups([this, pending](const Replica& replica) {
+  driver_->PostBetweenGroups([this, pending](const Replicator& replicator) {
     absl::MutexLock lock(&pending->mutex);
     if (pending->given_up) return;
     pending->snapshot = storage_->Snapshot();
-    pending->hash = replica.data_state().StoredHash();
+    pending->hash = replicator.data_state().StoredHash();
   });
   std::optional<FullSync> all;
   ContentHash expected;

@@ -32,7 +32,7 @@ class Scrubber {
   // Otherwise with damage(), a read error, OVERLOADED or SHUTTING_DOWN.
   void Request(Done done);
   // The first damage that a pass has found, after which no pass runs; or OK. DATA_LOSS: DATA_CORRUPT for a
-  // table, CONTENT_DAMAGED for versions in intact tables that contradict the replica's state.
+  // table, CONTENT_DAMAGED for versions in intact tables that contradict the replicator's state.
   absl::Status damage() const;
   // Aborts a pass in progress, and fails all requests. Only the owner may call it.
   void Stop();
@@ -45,7 +45,7 @@ class Scrubber {
   bool Sleep(uint64_t duration_ms);
   // Checks all data once.
   absl::Status RunPass();
-  // Compares the stored versions with the replica's content hash.
+  // Compares the stored versions with the replicator's content hash.
   absl::Status CheckContent();
 
   const uint64_t interval_ms_;

@@ -14,7 +14,7 @@
 #include "services/common/address.h"
 #include "services/common/networks.h"
 #include "services/kv/core/failover/options.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/server/server_flags.h"
 #include "services/storage/storage.h"
 

@@ -7,7 +7,7 @@
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/transaction_fixture.h"
 #include "services/kv/snapshot/testing/sample.h"
@@ -64,12 +64,12 @@ void Commit(MemoryStorage* storage, const WriteBatch& batch) {
   ASSERT_TRUE(storage->Commit(batch, Durability::kSync).ok());
 }
 
-absl::StatusOr<std::unique_ptr<Replica>> OpenAs(const std::string& node_id, const MemoryStorage& storage) {
-  ReplicaOptions options;
+absl::StatusOr<std::unique_ptr<Replicator>> OpenAs(const std::string& node_id, const MemoryStorage& storage) {
+  ReplicatorOptions options;
   options.node_id = node_id;
   options.cluster = "c";
   options.incarnation_seed = 17;
-  return Replica::Open(options, &storage);
+  return Replicator::Open(options, &storage);
 }
 
 TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
@@ -104,20 +104,20 @@ TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
   for (const KeyedVersion& entry : source.Versions())
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
   Commit(&storage, *restoration.Finish());
-  const auto replica = OpenAs("A", storage);
-  ASSERT_TRUE(replica.ok()) << replica.status();
-  const State& state = (*replica)->state();
+  const auto replicator = OpenAs("A", storage);
+  ASSERT_TRUE(replicator.ok()) << replicator.status();
+  const State& state = (*replicator)->state();
   EXPECT_EQ(state.incarnation, 0u);
   EXPECT_EQ(state.birth, kA.incarnation);
   EXPECT_EQ(state.version_vector, source.state().version_vector);
   EXPECT_EQ(state.gc_watermark, source.state().gc_watermark);
   EXPECT_GE(state.clock_limit, 40u);
   EXPECT_LT(state.clock_limit, source.state().clock_limit);
-  (*replica)->Begin(0, 0);
-  Output first = (*replica)->TakeOutput();
-  ASSERT_TRUE((*replica)->Commit(&first.batch, &storage).ok());
-  (*replica)->Begin(10, 0);
-  EXPECT_EQ((*replica)->me().incarnation_number(), 2u);
+  (*replicator)->Begin(0, 0);
+  Output first = (*replicator)->TakeOutput();
+  ASSERT_TRUE((*replicator)->Commit(&first.batch, &storage).ok());
+  (*replicator)->Begin(10, 0);
+  EXPECT_EQ((*replicator)->me().incarnation_number(), 2u);
 }
 
 TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
@@ -127,9 +127,9 @@ TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
   for (const KeyedVersion& entry : source.Versions())
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
   Commit(&storage, *restoration.Finish());
-  const auto replica = OpenAs("D", storage);
-  ASSERT_TRUE(replica.ok()) << replica.status();
-  EXPECT_EQ((*replica)->state().birth, 0u);
+  const auto replicator = OpenAs("D", storage);
+  ASSERT_TRUE(replicator.ok()) << replicator.status();
+  EXPECT_EQ((*replicator)->state().birth, 0u);
   EXPECT_EQ(ErrorReason(OpenAs("A", storage).status()), "NODE_ID_MISMATCH");
 }
 

@@ -21,7 +21,7 @@
 #include "absl/synchronization/notification.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/request_ids.h"
 #include "services/rpc/storage/testing/store_client.h"
@@ -109,11 +109,11 @@ class RocksDbRequestStoreTest : public ::testing::Test {
     return *std::move(storage);
   }
   static absl::Status OpenNode(kv::RocksDbStorage* storage) {
-    kv::ReplicaOptions options;
+    kv::ReplicatorOptions options;
     options.node_id = "A";
-    auto replica = kv::Replica::Open(options, storage);
-    if (!replica.ok()) return replica.status();
-    return storage->Commit((*replica)->TakeOutput().batch, kv::Durability::kSync);
+    auto replicator = kv::Replicator::Open(options, storage);
+    if (!replicator.ok()) return replicator.status();
+    return storage->Commit((*replicator)->TakeOutput().batch, kv::Durability::kSync);
   }
 
   TestDirectory directory_;

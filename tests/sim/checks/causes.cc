@@ -47,9 +47,9 @@ void DecisionsHaveCauses::OnAttempted(NodeIndex node, const kv::Output&, uint64_
       Violated(
           absl::StrCat("node ", NodeId(node), " drops the member ", NodeId(other), " without a request"));
   }
-  if (host.replica().local_state().removed && facts().WasAlwaysMember(node))
+  if (host.replicator().local_state().removed && facts().WasAlwaysMember(node))
     Violated(absl::StrCat("node ", NodeId(node), " takes itself for removed without a request"));
-  if (!host.replica().ExpiresEarly()) return;
+  if (!host.replicator().ExpiresEarly()) return;
   Compared();
   if (!facts().ExpiresEarly(node))
     Violated(absl::StrCat("node ", NodeId(node),

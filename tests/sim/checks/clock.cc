@@ -102,7 +102,7 @@ void UniqueTimestamps::OnReceived(NodeIndex, const Packet& packet, uint64_t) {
   counters.issued = std::max(counters.issued, counter);
   // The sender may have restarted since.
   const Node& sender = facts().node(packet.from);
-  if (sender.IsUp() && sender.replica().options().boot_id != std::get<kv::SyncMessage>(packet.body).boot_id)
+  if (sender.IsUp() && sender.replicator().options().boot_id != std::get<kv::SyncMessage>(packet.body).boot_id)
     counters.before = std::max(counters.before, counter);
 }
 
@@ -153,13 +153,13 @@ void UniqueTimestamps::OnSent(const Packet& packet) {
 }
 
 void UniqueTimestamps::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
-  if (!request.is_redis) Issued(node, facts().node(node).replica().me().incarnation, reply.clock);
+  if (!request.is_redis) Issued(node, facts().node(node).replicator().me().incarnation, reply.clock);
 }
 
 // ---- I16
 
 void OnlyEventsMoveTheClock::OnStarted(NodeIndex node) {
-  expected_[node] = facts().node(node).replica().state().clock_limit;
+  expected_[node] = facts().node(node).replicator().state().clock_limit;
   receipts_[node] = 0;
 }
 

@@ -93,7 +93,7 @@ class OnlyEventsMoveTheClock : public Check {
   void CheckClock(NodeIndex node, uint64_t least, uint64_t greatest, uint64_t now, const char* event);
 
   std::vector<uint64_t> expected_;
-  std::vector<uint64_t> receipts_;  // Messages with writes that the replica may not have applied yet.
+  std::vector<uint64_t> receipts_;  // Messages with writes that the replicator may not have applied yet.
 };
 
 // I15: clients cannot push a clock far ahead, however many messages they send.

@@ -16,7 +16,7 @@ void ContentsAreEqual::OnEnd() {
     if (const std::string what = kv::testing::Audit(disk); !what.empty()) {
       Violated(absl::StrCat("the store of node ", NodeId(node), ": ", what));
     }
-    if (facts().node(node).replica().state().hash.Total() != facts().node(0).replica().state().hash.Total()) {
+    if (facts().node(node).replicator().state().hash.Total() != facts().node(0).replicator().state().hash.Total()) {
       Violated(absl::StrCat("nodes A and ", NodeId(node), " have different content hashes"));
     }
     const auto contents = kv::testing::Dump(disk, Tombstones::kLeftOut);
@@ -34,8 +34,8 @@ void ContentsAreEqual::OnEnd() {
 void ContentsAreEqual::OnNotSettled(const std::string&) {
   for (NodeIndex node = 1; node < facts().size(); ++node) {
     if (!facts().node(0).IsUp() || !facts().node(node).IsUp()) continue;
-    const kv::Replica& a = facts().node(0).replica();
-    const kv::Replica& b = facts().node(node).replica();
+    const kv::Replicator& a = facts().node(0).replicator();
+    const kv::Replicator& b = facts().node(node).replicator();
     if (!Agree(a.version_vector(), b.version_vector()) || a.state().hash.Total() == b.state().hash.Total())
       continue;
     Violated(

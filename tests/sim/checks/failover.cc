@@ -82,7 +82,7 @@ void InSyncNodesHaveWholeWrites::OnCommitted(NodeIndex node, const kv::Output&) 
   for (const Facts::Stored& stored : facts().stored()) begun.insert(stored.version.timestamp);
   std::erase_if(begun, [&](const Timestamp& write) { return host.committed_writes().Covers(write); });
   const bool is_listed =
-      host.state().role == kv::Role::kReplica && host.state().epoch.Includes(host.replica().me());
+      host.state().role == kv::Role::kReplica && host.state().epoch.Includes(host.replicator().me());
   if (!host.state().is_in_sync && !is_listed) return;
   Compared();
   for (const Timestamp& timestamp : begun) {
@@ -156,8 +156,8 @@ void UnconfirmedWritesStay::CheckRemoval(NodeIndex node, const std::string& key,
   const Node& host = facts().node(node);
   const Write& write = *facts().Find(version);
   if (write.coordinator != node || write.internal || write.acknowledged || write.undone ||
-      !host.state().epoch.Includes(host.replica().me()) || host.state().epoch.in_sync.size() < 2 ||
-      (host.state().role != kv::Role::kPrimary && !host.replica().HasUnconfirmed()))
+      !host.state().epoch.Includes(host.replicator().me()) || host.state().epoch.in_sync.size() < 2 ||
+      (host.state().role != kv::Role::kPrimary && !host.replicator().HasUnconfirmed()))
     return;
   Compared();
   if (host.peer()->committed_writes().Covers(version)) return;
@@ -179,7 +179,7 @@ void UnconfirmedWritesStay::OnCommitted(NodeIndex node, const kv::Output&) {
 void SkippedDeletionsMissNothing::OnSkippedDeletion(NodeIndex node, const std::string& key) {
   Compared();
   if (!facts().changes().contains(key)) return;
-  const kv::VersionVector& known = facts().node(node).replica().version_vector();
+  const kv::VersionVector& known = facts().node(node).replicator().version_vector();
   for (const Write* write : facts().changes().at(key)) {
     if (!write->acknowledged || write->gone || known.Covers(write->timestamp)) continue;
     return Violated(absl::StrCat("node ", NodeId(node), " deletes ", key, " without a tombstone, but lacks ",

@@ -13,14 +13,14 @@ void OtherIncarnationsAreFenced::OnStopped(NodeIndex node, Loss, size_t) {
 void OtherIncarnationsAreFenced::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
   if (packet.IsAnswer()) return;
   const auto& message = std::get<kv::SyncMessage>(packet.body);
-  const kv::Replica& replica = facts().node(node).replica();
+  const kv::Replicator& replicator = facts().node(node).replicator();
   const Origin& sender = message.clock.origin;
   const bool is_old = sender.incarnation != 0 &&
-                      sender.incarnation < replica.version_vector().NewestIncarnation(sender.node_id);
+                      sender.incarnation < replicator.version_vector().NewestIncarnation(sender.node_id);
   const bool is_for_another =
-      message.receiver_incarnation != 0 && message.receiver_incarnation != replica.me().incarnation;
+      message.receiver_incarnation != 0 && message.receiver_incarnation != replicator.me().incarnation;
   Waiting& waiting = waiting_[{node, packet.link}];
-  waiting.incarnation = replica.me().incarnation;
+  waiting.incarnation = replicator.me().incarnation;
   ++(is_old || is_for_another ? waiting.misdirected : waiting.others);
 }
 
@@ -31,7 +31,7 @@ void OtherIncarnationsAreFenced::OnAttempted(NodeIndex node, const kv::Output& o
     const Waiting& waiting = it->second;
     Compared();
     // An incarnation that was decided in this group may be the intended receiver.
-    const bool same_incarnation = waiting.incarnation == facts().node(node).replica().me().incarnation;
+    const bool same_incarnation = waiting.incarnation == facts().node(node).replicator().me().incarnation;
     if (waiting.misdirected > 0 && waiting.others == 0 && same_incarnation &&
         outgoing.answer.refusal == kv::Refusal::kNone) {
       Violated(
@@ -47,7 +47,7 @@ void ConflictsAreCountedOnce::OnReceived(NodeIndex node, const Packet& packet, u
   if (packet.IsAnswer()) return;
   const auto& message = std::get<kv::SyncMessage>(packet.body);
   if (message.entries == nullptr) return;
-  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
+  const kv::VersionVector& version_vector = facts().node(node).replicator().version_vector();
   // A repair brings versions that the node covers, but lacks.
   nodes_[node].uncovered +=
       static_cast<uint64_t>(std::ranges::count_if(*message.entries, [&](const auto& entry) {
@@ -57,7 +57,7 @@ void ConflictsAreCountedOnce::OnReceived(NodeIndex node, const Packet& packet, u
 
 void ConflictsAreCountedOnce::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
   Counts& counts = nodes_[node];
-  const uint64_t conflicts = facts().node(node).replica().ledger().conflicts();
+  const uint64_t conflicts = facts().node(node).replicator().ledger().conflicts();
   const uint64_t more = conflicts - std::exchange(counts.conflicts, conflicts);
   const uint64_t uncovered = std::exchange(counts.uncovered, 0);
   Compared();

@@ -39,7 +39,7 @@ model::Reading ReadingOf(const kv::Version& version) {
 void LedgerIsCorrect::CheckSize() {
   const size_t entries_max = facts().plan().ledger_entries_max;
   for (NodeIndex node = 0; node < facts().size(); ++node) {
-    const size_t entries = facts().node(node).replica().ledger().size();
+    const size_t entries = facts().node(node).replicator().ledger().size();
     if (entries <= entries_max) continue;
     Violated(absl::StrCat("the ledger of node ", NodeId(node), " has ", entries, " entries, more than ",
                           entries_max));

@@ -17,8 +17,8 @@ void NothingVanishes::NoteDiskLosses() {
 
 void NothingVanishes::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                               const kv::Version& version) {
-  const kv::Replica& replica = facts().node(node).replica();
-  recorder_.OnMerge(node, key, held, version, replica.version_vector());
+  const kv::Replicator& replicator = facts().node(node).replicator();
+  recorder_.OnMerge(node, key, held, version, replicator.version_vector());
   if (version.replaces_expired && version.arrival.way == kv::Arrival::Way::kWritten &&
       facts().ExpiresEarly(node))
     oracle_.NoteEarlyExpiry(key, kv::RaisedBy(version, {}), version.arrival.unix_ms);
@@ -37,7 +37,7 @@ void NothingVanishes::OnAttempted(NodeIndex node, const kv::Output& output, uint
       oracle_.NoteUndo(std::string(kv::OwnerOf(change.key)), NodeId(node), write->timestamp.counter);
   }
   const Node& host = facts().node(node);
-  recorder_.OnGroup(node, output.batch, host.group_unix_ms(), host.replica().version_vector());
+  recorder_.OnGroup(node, output.batch, host.group_unix_ms(), host.replicator().version_vector());
 }
 
 void NothingVanishes::Acknowledge(const Write* write) {

@@ -8,12 +8,12 @@
 namespace lamppost::sim {
 
 bool UnreadyNodesDoNotRead::IsUnready(NodeIndex node) const {
-  const kv::Replica& replica = facts().node(node).replica();
-  if (replica.local_state().removed) return true;
+  const kv::Replicator& replicator = facts().node(node).replicator();
+  if (replicator.local_state().removed) return true;
   // After the removal of its last peer, no further data can come (last_peer_removed_while_filling.plan).
-  if (replica.member_count() == 1) return false;
+  if (replicator.member_count() == 1) return false;
   const std::string id = NodeId(node);
-  for (const auto& [origin, counter] : replica.version_vector()) {
+  for (const auto& [origin, counter] : replicator.version_vector()) {
     if (origin.node_id != id && counter != 0) return false;
   }
   const Facts::Holding& held = facts().HeldBy(node);
@@ -58,7 +58,7 @@ void RemovedMembersAreRejected::OnReceived(NodeIndex node, const Packet& packet,
   bool& acceptable = waiting_[{node, packet.link}];
   // The group in progress may be adding the sender again.
   const kv::MemberRecord* record =
-      facts().node(node).replica().members().RecordOf(message.clock.origin.node_id);
+      facts().node(node).replicator().members().RecordOf(message.clock.origin.node_id);
   const bool is_member =
       record != nullptr && record->state == kv::MemberState::kMember && !kv::IsBarred(*record, message.birth);
   acceptable |= is_member || !IsBarred(node, message);
@@ -82,7 +82,7 @@ void RemovedMembersAreRejected::OnCommitted(NodeIndex node, const kv::Output& ou
     }
   }
   for (const kv::OutgoingAnswer& outgoing : output.answers) waiting_.erase({node, outgoing.link});
-  for (const auto& [node_id, recorded] : facts().node(node).replica().members().records()) {
+  for (const auto& [node_id, recorded] : facts().node(node).replicator().members().records()) {
     barred_[node][node_id] = recorded.record;
   }
 }

@@ -63,7 +63,7 @@ void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, co
 bool ValuesFollowTheModel::HasAllDependencies(NodeIndex node, const std::string& key) const {
   const auto is_complete = [&](const std::string& stored_key) {
     const Write::Change* const held = facts().HeldChange(node, stored_key);
-    return held == nullptr || kv::IsWithin(facts().node(node).replica().version_vector(),
+    return held == nullptr || kv::IsWithin(facts().node(node).replicator().version_vector(),
                                            facts().HeldBy(node).at(stored_key), held->causal_context);
   };
   return is_complete(key) && absl::c_all_of(facts().ElementsOf(key), is_complete);
@@ -95,7 +95,7 @@ void ValuesFollowTheModel::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Removed& removed : facts().removed()) {
     if (kv::IsElementKey(removed.key)) unread_[node].emplace(kv::OwnerOf(removed.key));
   }
-  if (facts().node(node).replica().IsUndoing()) return;
+  if (facts().node(node).replicator().IsUndoing()) return;
   std::erase_if(unread_[node], [&](const std::string& key) {
     if (!HasAllDependencies(node, key)) return false;
     CheckContent(node, key);

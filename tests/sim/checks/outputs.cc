@@ -8,10 +8,10 @@ namespace lamppost::sim {
 
 void OutputsAreDurable::OnCommitted(NodeIndex node, const kv::Output& output) {
   if (output.batch.empty()) return;
-  const kv::Replica& replica = facts().node(node).replica();
-  states_[node].push_back({facts().node(node).disk().FlushMark(), replica.local_state().clock_limit,
-                           replica.local_state().incarnation, replica.version_vector()});
-  states_[node].back().writes.RaiseAll(replica.data_state().received);
+  const kv::Replicator& replicator = facts().node(node).replicator();
+  states_[node].push_back({facts().node(node).disk().FlushMark(), replicator.local_state().clock_limit,
+                           replicator.local_state().incarnation, replicator.version_vector()});
+  states_[node].back().writes.RaiseAll(replicator.data_state().received);
 }
 
 void OutputsAreDurable::OnFlushed(NodeIndex node) {

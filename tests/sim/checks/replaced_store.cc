@@ -7,10 +7,10 @@ namespace lamppost::sim {
 
 void ReplacedStoreFills::OnStarted(NodeIndex index) {
   const Node& node = facts().node(index);
-  if (!node.disk().is_replacement() || node.replica().local_state().incarnation != 0) return;
+  if (!node.disk().is_replacement() || node.replicator().local_state().incarnation != 0) return;
   if (kv::ReadState(node.disk().undamaged()).ok()) return;
   Compared();
-  if (!node.replica().IsFilling())
+  if (!node.replicator().IsFilling())
     Violated(absl::StrCat("node ", NodeId(index), " is empty, but not filling"));
 }
 

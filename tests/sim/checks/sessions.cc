@@ -79,7 +79,7 @@ void ReadsCoverTheirSession::OnCommitted(NodeIndex, const kv::Output&) {
 void ReadsCoverTheirSession::OnRead(NodeIndex node, const Request& request, const Reply& reply) {
   if (!reply.status.ok() || request.session.empty()) return;
   Reply expanded = reply;
-  expanded.session = floors_.Expand(facts().node(node).replica().floors().Shorten(reply.session));
+  expanded.session = floors_.Expand(facts().node(node).replicator().floors().Shorten(reply.session));
   CheckRead(node, request, expanded);
 }
 
@@ -104,7 +104,7 @@ void FloorRecordsAreComplete::OnCommitted(NodeIndex node, const kv::Output&) {
     if (std::optional<kv::VersionVector> list = kv::ReadFloorRecord(stored.key, stored.version))
       lists_.emplace(stored.version.timestamp, *std::move(list));
   }
-  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
+  const kv::VersionVector& version_vector = facts().node(node).replicator().version_vector();
   for (const auto& [timestamp, list] : lists_) {
     Compared();
     if (!version_vector.Covers(timestamp) || list.IsCoveredBy(version_vector)) continue;

@@ -28,7 +28,7 @@ bool IsDeletedEarly(const Facts& facts, const std::string& key, const Timestamp&
 }  // namespace
 
 void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
-  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
+  const kv::VersionVector& version_vector = facts().node(node).replicator().version_vector();
   kv::VersionVector& checked = checked_[node];
   facts().ForEachWrite(checked, version_vector, [&](const Write& write) {
     if (!MustBeKept(write)) return;
@@ -83,14 +83,14 @@ void BatchesAreWhole::OnCommitted(NodeIndex node, const kv::Output&) {
     const Write* const batch = facts().Find(stored.version.timestamp);
     if (batch == nullptr || batch->internal) continue;
     const kv::Arrival::Way way = stored.version.arrival.way;
-    const bool is_covered = facts().node(node).replica().version_vector().Covers(batch->timestamp);
+    const bool is_covered = facts().node(node).replicator().version_vector().Covers(batch->timestamp);
     const bool is_early_tombstone = way == kv::Arrival::Way::kLive && stored.version.IsTombstone();
     if (!is_covered && (is_early_tombstone || way == kv::Arrival::Way::kRepair))
       sent_key_by_key_.insert(batch->timestamp);
     if (way != kv::Arrival::Way::kFull) continue;
     for (const std::string& key : MissingKeys(node, *batch)) split_at_[{batch->timestamp, key}].insert(node);
   }
-  if (facts().node(node).replica().readiness() != kv::Readiness::kReady) return;
+  if (facts().node(node).replicator().readiness() != kv::Readiness::kReady) return;
   for (const std::string& key : std::exchange(unchecked_[node], {})) {
     const auto held = facts().HeldBy(node).find(key);
     const Write* const write = held == facts().HeldBy(node).end() ? nullptr : facts().Find(held->second);
@@ -112,7 +112,7 @@ std::vector<std::string> BatchesAreWhole::MissingKeys(NodeIndex node, const Writ
 
 void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
   Compared();
-  const bool is_covered = facts().node(node).replica().version_vector().Covers(batch.timestamp);
+  const bool is_covered = facts().node(node).replicator().version_vector().Covers(batch.timestamp);
   const auto is_higher = [&](const Write* other) { return batch.timestamp < other->timestamp; };
   for (const std::string& key : MissingKeys(node, batch)) {
     const std::set<NodeIndex>& split_at = split_at_[{batch.timestamp, key}];
@@ -126,9 +126,9 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
 }
 
 void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
-  const kv::Replica& replica = facts().node(node).replica();
+  const kv::Replicator& replicator = facts().node(node).replicator();
   const kv::VersionVector earlier_watermark =
-      std::exchange(gc_watermarks_[node], replica.state().gc_watermark);
+      std::exchange(gc_watermarks_[node], replicator.state().gc_watermark);
   for (const Facts::Stored& stored : facts().stored()) {
     Compared();
     const Timestamp& version = stored.version.timestamp;
@@ -141,7 +141,7 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
     if (deletion == nullptr) continue;
     // Later in the same group, a full Sync has begun. It has yet to reach the key.
     if (!earlier_watermark.Covers(deletion->timestamp) &&
-        !replica.version_vector().Covers(deletion->timestamp))
+        !replicator.version_vector().Covers(deletion->timestamp))
       continue;
     Violated(absl::StrCat("node ", NodeId(node), " stores ", ToString(version), " of ", stored.key,
                           " again, although it has collected the later deletion ",
@@ -166,7 +166,7 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
 // in the same group has not answered yet, and does not count.
 bool DeletedKeysStayDeleted::WaitsFor(NodeIndex node, NodeIndex other) const {
   if (facts().WasAlwaysMember(node) && facts().WasAlwaysMember(other)) return true;
-  const std::vector<kv::Peer>& peers = facts().node(node).replica().peers();
+  const std::vector<kv::Peer>& peers = facts().node(node).replicator().peers();
   return std::any_of(peers.begin(), peers.end(), [&](const kv::Peer& peer) {
     return !peer.is_retired() && peer.has_answered() && peer.node_id() == NodeId(other);
   });
@@ -252,7 +252,7 @@ void NothingDependsOnAFailedCommit::OnSentAfterFailure(NodeIndex node) {
 // A new process takes all of its data for durable, and flushes that data before it serves.
 void StableIsDurableEverywhere::OnCommitted(NodeIndex node, const kv::Output&) {
   if (facts().AnyDiskLost() || !facts().node(node).IsServing()) return;
-  const uint64_t stable = facts().node(node).replica().Stable();
+  const uint64_t stable = facts().node(node).replicator().Stable();
   const uint64_t from = std::exchange(checked_[node], std::max(checked_[node], stable));
   if (stable <= from) return;
   for (const auto& [origin, writes] : facts().writes()) {

@@ -51,7 +51,7 @@ bool WatchIsComplete::MayMoveTo(NodeIndex node) const {
 
 void WatchIsComplete::MoveTo(NodeIndex node) {
   at_ = node;
-  const kv::VersionVector session = facts().node(node).replica().floors().Expand(session_);
+  const kv::VersionVector session = facts().node(node).replicator().floors().Expand(session_);
   const Node::View& data = facts().node(node).view();
   feed_ = std::make_unique<kv::ChangeFeed>(kv::WatchScope(), session, data.version_vector, data.gc_watermark,
                                            SmallChunks());
@@ -76,7 +76,7 @@ bool WatchIsComplete::KeepsAllTombstones() const {
 }
 
 bool WatchIsComplete::Follow(NodeIndex node) {
-  const kv::Replica& replica = facts().node(node).replica();
+  const kv::Replicator& replicator = facts().node(node).replicator();
   const Node::View& data = facts().node(node).view();
   if (!feed_->IsInRound()) {
     if (!feed_->IsBehind(data.last_writes)) return true;
@@ -90,7 +90,7 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   const auto versions = feed_->Next();
   if (!versions.ok()) return false;
   for (const kv::KeyedVersion& version : *versions) CheckEvent(version);
-  session_ = replica.floors().Shorten(feed_->reached());
+  session_ = replicator.floors().Shorten(feed_->reached());
   if (facts().KeepsPromises() && feed_->IsConsistent(data.last_writes)) CheckCopy();
   if (commits_ % 2 == 0) feed_->Suspend();
   return true;

@@ -37,7 +37,7 @@ struct EpochRecord {
   bool has_claimed_last = false;
   // Only one of the two nodes has a witness, and the peer may serve alone; see Failover::CompareWitnesses.
   bool yields_to_peer = false;
-  bool has_abandoned_copy = false;  // See Replica::AbandonCopy.
+  bool has_abandoned_copy = false;  // See Replicator::AbandonCopy.
   std::string own_address;          // The latest Heartbeat::receiver_address. Empty without a witness.
   // The pair has served without this store, which has neither served nor been in sync since.
   bool has_missed_writes = false;

@@ -22,7 +22,7 @@ constexpr uint64_t kUndoWaitMs = 1000;
 
 // Nodes that differ in either number exchange no writes. So a node gets none of the unconfirmed writes of its
 // peer after it has served alone, whichever elections that peer has begun meanwhile.
-uint64_t ReplicaFenceOf(const ElectionState& state) {
+uint64_t ReplicatorFenceOf(const ElectionState& state) {
   return (state.claims << 32) + state.fence;
 }
 
@@ -43,21 +43,21 @@ auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& o
 
 }  // namespace
 
-Failover::Failover(const FailoverOptions& options, Replica* replica, EpochRecord record)
+Failover::Failover(const FailoverOptions& options, Replicator* replicator, EpochRecord record)
     : options_(options),
-      replica_(replica),
-      detector_(&options_, replica),
-      report_(&options_, replica, &detector_),
+      replicator_(replicator),
+      detector_(&options_, replicator),
+      report_(&options_, replicator, &detector_),
       record_(std::move(record)),
       pending_loss_(record_.loss) {
   if (record_.writer.node_id.empty()) {
-    record_.writer.node_id = replica->options().node_id;
+    record_.writer.node_id = replicator->options().node_id;
     // A store replaces a damaged one only after the peer has vouched that it has all acknowledged writes.
-    record_.is_store_new = !replica->options().replaces_store;
+    record_.is_store_new = !replicator->options().replaces_store;
     // A restored store has a final id from the start, even if its snapshot has no keys.
     record_.is_store_blank =
-        record_.is_store_new && !replica->cluster_id().is_final && replica->data_state().keys == 0;
-    record_.accepted_parts = replica->UnfinishedParts();
+        record_.is_store_new && !replicator->cluster_id().is_final && replicator->data_state().keys == 0;
+    record_.accepted_parts = replicator->UnfinishedParts();
   }
   state_.epoch = record_.epoch;
   state_.fence = record_.fence;
@@ -66,23 +66,23 @@ Failover::Failover(const FailoverOptions& options, Replica* replica, EpochRecord
   state_.is_store_blank = record_.is_store_blank;
   // The previous process may have given a lease just before it ended, unless it had no primary but itself.
   const Epoch& epoch = state_.epoch;
-  const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replica->options().node_id;
-  if (!was_alone && replica->member_count() > 1) lease_given_ms_ = 0;
+  const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replicator->options().node_id;
+  if (!was_alone && replicator->member_count() > 1) lease_given_ms_ = 0;
 }
 
-absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options, Replica* replica,
+absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options, Replicator* replicator,
                                                          const StoreReader& store, std::string witness_url) {
   absl::StatusOr<EpochRecord> record = ReadEpochRecord(store);
   if (!record.ok()) return record.status();
-  std::unique_ptr<Failover> failover(new Failover(options, replica, *std::move(record)));
+  std::unique_ptr<Failover> failover(new Failover(options, replicator, *std::move(record)));
   failover->record_.is_forced &= !witness_url.empty();
   failover->record_.yields_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
-  if (failover->record_.has_abandoned_copy) replica->KeepPartOfFirstCopy();
-  replica->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
+  if (failover->record_.has_abandoned_copy) replicator->KeepPartOfFirstCopy();
+  replicator->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
-  replica->SetFence(ReplicaFenceOf(failover->state_));
-  replica->SetAuthority(failover->authority());
-  replica->SetExpiryDuty(failover->expiry_duty());
+  replicator->SetFence(ReplicatorFenceOf(failover->state_));
+  replicator->SetAuthority(failover->authority());
+  replicator->SetExpiryDuty(failover->expiry_duty());
   failover->UpdateReport();
   return failover;
 }
@@ -98,14 +98,14 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
 // In the last row, the writes are unacknowledged. But only their origin could undo them, so they would merge
 // late with the writes of a node that has served alone.
 void Failover::OpenWitness(std::string url) {
-  const ReplicaOptions& options = replica_->options();
+  const ReplicatorOptions& options = replicator_->options();
   const bool has_sent_early =
       state_.epoch.primary.node_id == options.node_id && state_.epoch.in_sync.size() > 1;
   const bool keeps_name =
       record_.witness_url == url && (options.continuity == Continuity::kProven ||
                                      (record_.durability == Durability::kSync && !has_sent_early));
   state_.witness = {.url = std::move(url), .store = keeps_name ? record_.store : options.boot_id};
-  witness_.emplace(&options_, replica_, &detector_, state_.witness, record_.is_forced);
+  witness_.emplace(&options_, replicator_, &detector_, state_.witness, record_.is_forced);
 }
 
 // Inputs.
@@ -143,7 +143,7 @@ absl::Status Failover::Force() {
   const bool is_peer_arriving = detector_.peer() == nullptr && detector_.IsPeerArriving();
   const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy() || is_peer_arriving;
   const bool has_loss = pending_loss_ != Loss::kNone && !is_peer_arriving;
-  if (is_peer_live && !(has_loss && IsNodeToForce(replica_->me(), state_, detector_.latest()))) {
+  if (is_peer_live && !(has_loss && IsNodeToForce(replicator_->me(), state_, detector_.latest()))) {
     const std::string& node_id = detector_.latest().sender.node_id;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
@@ -151,13 +151,13 @@ absl::Status Failover::Force() {
                      has_loss ? " has the data that is left; force that node"
                               : " still answers; wait until both are in sync, or stop that node for good"));
   }
-  const bool is_receiving = is_peer_live && replica_->members().CanCompletePartiallySynced();
-  const auto is_answering = [this](const Peer& peer) { return replica_->members().IsAnswering(peer); };
-  abandons_copy_ = replica_->readiness() == Readiness::kFilling && !replica_->IsUndoing() && !is_peer_live &&
-                   absl::c_none_of(replica_->peers(), is_answering);
+  const bool is_receiving = is_peer_live && replicator_->members().CanCompletePartiallySynced();
+  const auto is_answering = [this](const Peer& peer) { return replicator_->members().IsAnswering(peer); };
+  abandons_copy_ = replicator_->readiness() == Readiness::kFilling && !replicator_->IsUndoing() && !is_peer_live &&
+                   absl::c_none_of(replicator_->peers(), is_answering);
   const absl::Status status = abandons_copy_
                                   ? absl::OkStatus()
-                                  : CheckReady(is_receiving ? Readiness::kFilling : replica_->readiness());
+                                  : CheckReady(is_receiving ? Readiness::kFilling : replicator_->readiness());
   // Without a witness, a force lasts only until the next claim.
   record_.is_forced |= status.ok() && (witness_ || !has_claim_);
   return status;
@@ -175,12 +175,12 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   if (std::exchange(abandons_copy_, false)) {
     report_.Log("goes on with only a part of the data, because an operator has forced it during its copy",
                 Severity::kWarning);
-    replica_->AbandonCopy();
+    replicator_->AbandonCopy();
     record_.has_abandoned_copy = true;
   }
   NoteAddresses();
   UpdateLoss();
-  if (replica_->IsIncarnationDecided()) Decide();
+  if (replicator_->IsIncarnationDecided()) Decide();
   UpdateInSync();
   // After the role's decisions. So a node that has just begun to follow ignores a late grant.
   PursueClaim();
@@ -188,13 +188,13 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   AcceptOrphanedParts();
   LeaveNewStore();
   NoteMissedWrites();
-  ConfigureReplica();
-  replica_->SetAuthority(authority());
+  ConfigureReplicator();
+  replicator_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
   const bool is_needed = is_admitted_ && peer != nullptr && !peer->state().is_stopping;
   has_stopped_ = state_.is_stopping && !is_needed;
   UpdateRoute();
-  replica_->SetExpiryDuty(expiry_duty());
+  replicator_->SetExpiryDuty(expiry_duty());
   UpdateReport();
 }
 
@@ -220,19 +220,19 @@ bool Failover::HasFreshEcho(const Contact& contact) const {
 // | is in the middle of a catch-up, as a candidate is  | no         | it may have half of a transaction |
 // | otherwise                                          | yes        |                                   |
 void Failover::UpdateInSync() {
-  state_.is_in_sync = is_admitted_ && !woke_ms_ && replica_->HasWholeEvents(state_.epoch.primary);
+  state_.is_in_sync = is_admitted_ && !woke_ms_ && replicator_->HasWholeEvents(state_.epoch.primary);
 }
 
 // A replica takes a catch-up of its primary's writes only after it has learned that it is dropped. A
 // candidate has to take those of its voter, and a catch-up that has begun has to end.
-void Failover::ConfigureReplica() {
+void Failover::ConfigureReplicator() {
   const Origin& origin = state_.epoch.primary;
   const bool stays_whole =
-      is_admitted_ && state_.leader != replica_->me() && replica_->HasWholeEvents(origin);
-  replica_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
-  const std::vector<Peer>& peers = replica_->peers();
+      is_admitted_ && state_.leader != replicator_->me() && replicator_->HasWholeEvents(origin);
+  replicator_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
+  const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
-    replica_->SetFollowerState(
+    replicator_->SetFollowerState(
         i, primary() == nullptr ? FollowerState::kOut : primary()->in_sync_set.StateOf(peers[i].origin()));
   }
 }
@@ -243,7 +243,7 @@ void Failover::NoteAddresses() {
   if (const std::string& own = detector_.latest().receiver_address; !own.empty()) record_.own_address = own;
   const std::optional<PeerIndex> peer = detector_.OnlyPeer();
   if (peer && !record_.own_address.empty())
-    witness_->set_addresses({record_.own_address, replica_->peers()[*peer].address()});
+    witness_->set_addresses({record_.own_address, replicator_->peers()[*peer].address()});
 }
 
 // Suppose that two blank stores wait, and that the operator gives one node a backup or its old store. The
@@ -255,7 +255,7 @@ void Failover::LeaveNewStore() {
     state_.is_store_new = state_.is_store_blank = false;
   }
   const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
-  replica_->HoldClusterId(witness_ && state_.is_store_new && waits);
+  replicator_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
 
 // Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
@@ -279,9 +279,9 @@ void Failover::UpdateLoss() {
 // even as the primary.
 Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
-  if (replica_->HasOrphanedFullSync()) return Loss::kRestOfSync;
+  if (replicator_->HasOrphanedFullSync()) return Loss::kRestOfSync;
   if (MayServe() || !detector_.latest().state.is_store_new) return Loss::kNone;
-  return FindLossBesideNewStore({*replica_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
+  return FindLossBesideNewStore({*replicator_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
 }
 
 // A peer that has just started does not know yet whether its disk is the one that was in sync, so its claims
@@ -292,7 +292,7 @@ void Failover::Decide() {
     RaiseFence(peer->state().fence, peer->state().claims);
   }
   // During a large undo, the node may have half of a transaction. So it neither follows nor votes.
-  if (replica_->IsUndoing()) {
+  if (replicator_->IsUndoing()) {
     if (state_.role != Role::kWaiting) BecomeWaiting("it undoes its unacknowledged writes");
     return;
   }
@@ -313,12 +313,12 @@ void Failover::Decide() {
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
   const bool have_both_served = has_claim_ && !witness_;
-  if (peer.state().claims <= state_.claims || have_both_served) return replica_->Confirm(kept);
+  if (peer.state().claims <= state_.claims || have_both_served) return replicator_->Confirm(kept);
   record_.has_missed_writes = true;
   is_admitted_ = false;
   if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has served alone"));
-  if (replica_->HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(replica_->Undo(kept));
-  replica_->Confirm(UINT64_MAX);
+  if (replicator_->HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(replicator_->Undo(kept));
+  replicator_->Confirm(UINT64_MAX);
 }
 
 // A witness grants a claim only to a node that has all acknowledged writes, and no part of a transaction,
@@ -337,7 +337,7 @@ void Failover::RaiseFence(uint64_t fence, uint64_t claims) {
   if (fence <= state_.fence && claims <= state_.claims) return;
   state_.fence = std::max(state_.fence, fence);
   state_.claims = std::max(state_.claims, claims);
-  replica_->SetFence(ReplicaFenceOf(state_));
+  replicator_->SetFence(ReplicatorFenceOf(state_));
   if (Candidate* const candidate = std::get_if<Candidate>(&role_)) candidate->writes_of_voter.reset();
 }
 
@@ -348,14 +348,14 @@ void Failover::StepAs(Waiting*) {
   if (HasRole(peer, Role::kPrimary)) return Follow(*peer, /*is_new=*/true);
   if (HasRole(peer, Role::kCandidate)) return Become<Voter>(peer->origin());
   if (peer == nullptr || !MayStand() || !HasBetterRankThan(*peer)) return;
-  Become<Candidate>(replica_->me());
+  Become<Candidate>(replicator_->me());
   RaiseFence(NextNumber(), state_.claims);
 }
 
 bool Failover::HasBetterRankThan(const Contact& peer) const {
-  const auto own = RankOf(replica_->me(), state_, peer.state());
+  const auto own = RankOf(replicator_->me(), state_, peer.state());
   const auto other = RankOf(peer.origin(), peer.state(), state_);
-  return own > other || (own == other && replica_->me().node_id < peer.node_id());
+  return own > other || (own == other && replicator_->me().node_id < peer.node_id());
 }
 
 // The voter has adopted the fence, so it runs no further commands. Its writes at that moment are all that it
@@ -365,13 +365,13 @@ bool Failover::HasBetterRankThan(const Contact& peer) const {
 // This node can never store the voter's writes, so it gives way.
 void Failover::StepAs(Candidate* candidate) {
   const Contact* const peer = detector_.peer();
-  const Origin self = replica_->me();
+  const Origin self = replicator_->me();
   const bool gives_way =
       HasRole(peer, Role::kPrimary) || (HasRole(peer, Role::kCandidate) && peer->node_id() < self.node_id);
   if (peer == nullptr || gives_way || !MayStand() || state_.leader != self) return Become<Waiting>({});
-  if (!VotesFor(*peer, self) || ReplicaFenceOf(peer->state()) != ReplicaFenceOf(state_)) return;
+  if (!VotesFor(*peer, self) || ReplicatorFenceOf(peer->state()) != ReplicatorFenceOf(state_)) return;
   if (!candidate->writes_of_voter) candidate->writes_of_voter = peer->latest.version_vector;
-  if (candidate->writes_of_voter->IsCoveredBy(replica_->version_vector())) {
+  if (candidate->writes_of_voter->IsCoveredBy(replicator_->version_vector())) {
     BecomePrimary(election_reason_);
   } else if (peer->state().service_level > state_.service_level && !HasBetterRankThan(*peer)) {
     Become<Waiting>({});
@@ -380,7 +380,7 @@ void Failover::StepAs(Candidate* candidate) {
 
 void Failover::StepAs(Voter*) {
   // The catch-up of an elected candidate can overtake the heartbeat with its epoch, which has no replica yet.
-  if (!replica_->HasWholeEvents(state_.leader)) is_admitted_ = false;
+  if (!replicator_->HasWholeEvents(state_.leader)) is_admitted_ = false;
   const Contact* const peer = detector_.peer();
   if (!HasRole(peer, Role::kCandidate) || peer->origin() != state_.leader) Become<Waiting>({});
 }
@@ -403,7 +403,7 @@ void Failover::Follow(const Contact& peer, bool is_new) {
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
   if (has_changed && state_.epoch.in_sync.size() > 1) new_link_ms_.reset();  // The peer has returned.
-  is_admitted_ = state_.epoch.Includes(replica_->me());
+  is_admitted_ = state_.epoch.Includes(replicator_->me());
   if (other.is_in_sync && HasFreshEcho(peer)) woke_ms_.reset();
   record_.primary_timeout_ms = peer.latest.timeout_ms;
   if (is_new || has_changed) report_.SayEpoch(state_.epoch, absl::StrCat("as ", peer.node_id(), " reports"));
@@ -412,7 +412,7 @@ void Failover::Follow(const Contact& peer, bool is_new) {
 // The primary.
 
 void Failover::StepAs(Primary* primary) {
-  if (state_.leader != replica_->me()) {
+  if (state_.leader != replicator_->me()) {
     is_admitted_ = false;
     return BecomeWaiting("its store has taken a new name");
   }
@@ -453,8 +453,8 @@ bool Failover::MayBeReplaced(const Primary& primary) {
 // Without a claim, only the peer confirms writes; see SettleUnconfirmed. REQUIRES: the node is the primary.
 void Failover::ConfirmWrites() {
   const InSyncSet& in_sync_set = primary()->in_sync_set;
-  replica_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
-  if (has_claim_) replica_->Confirm(in_sync_set.confirmed_counter());
+  replicator_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
+  if (has_claim_) replicator_->Confirm(in_sync_set.confirmed_counter());
 }
 
 void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
@@ -462,7 +462,7 @@ void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   if (other.role == Role::kPrimary) {
     // A primary whose set includes this node has just been deposed, and will notice. So has one that has
     // missed a claim.
-    const bool is_deposed = other.epoch.Includes(replica_->me()) || other.claims < state_.claims;
+    const bool is_deposed = other.epoch.Includes(replicator_->me()) || other.claims < state_.claims;
     if (!is_deposed) ConsiderOtherPrimary(peer, primary);
   } else if (state_.is_stopping && !other.is_stopping) {
     // The successor can serve alone only once the witness's record names it.
@@ -482,8 +482,8 @@ void Failover::ConsiderOtherPrimary(const Contact& other, Primary* primary) {
     report_.SayOtherPrimary(other.node_id());
   }
   LagMeter& own = *primary->own_lag;
-  own.Update(now_ms, own.target().IsCoveredBy(replica_->version_vector()), other.latest.version_vector);
-  const bool has_higher_id = other.node_id() < replica_->me().node_id;
+  own.Update(now_ms, own.target().IsCoveredBy(replicator_->version_vector()), other.latest.version_vector);
+  const bool has_higher_id = other.node_id() < replicator_->me().node_id;
   const bool should_yield = has_higher_id || own.RoundMs(now_ms) >= kFarBehindMs || !state_.MayStand();
   if (should_yield && primary->in_sync_set.IsPeerClose() && other.state().MayStand())
     Resign(other.node_id(), "that node is a primary, too, and nearly has all writes", primary);
@@ -502,7 +502,7 @@ void Failover::ContinueResignation(Primary* primary) {
   const uint64_t elapsed_ms = detector_.running_ms() - resignation.since_ms;
   if (!resignation.writes) {
     if (!resignation.is_drained && elapsed_ms < options_.drain_ms) return;
-    resignation.writes = {{replica_->me(), position() - 1}};
+    resignation.writes = {{replicator_->me(), position() - 1}};
     ++route_.version;
   }
   const Contact* const peer = detector_.peer();
@@ -514,7 +514,7 @@ void Failover::ContinueResignation(Primary* primary) {
     ++route_.version;
     return;
   }
-  if (replica_->HasUnconfirmed() || (has_successor && !detector_.Has(*peer, *resignation.writes))) return;
+  if (replicator_->HasUnconfirmed() || (has_successor && !detector_.Has(*peer, *resignation.writes))) return;
   const Resignation done = resignation;
   Become<Waiting>({});
   state_.successor = done.successor;
@@ -556,7 +556,7 @@ void Failover::CompareWitnesses() {
     yields = witness_ ? is_mixed || (yields && !HasInSyncPeer())
                       : is_mixed && (yields || state_.is_store_new) && !HasInSyncPeer();
   }
-  if (record_.is_forced || (!witness_ && replica_->member_count() == 1)) yields = false;
+  if (record_.is_forced || (!witness_ && replicator_->member_count() == 1)) yields = false;
 }
 
 // The first row that applies decides:
@@ -577,13 +577,13 @@ Failover::Aim Failover::ChooseAim() const {
   const auto claim_unless = [](bool waits) { return waits ? Aim::kWatch : Aim::kClaim; };
   const uint64_t now_ms = detector_.running_ms();
   if (primary() != nullptr && HasInSyncPeer()) return Aim::kRelease;
-  if (state_.GivesLease(replica_->me()) || (record_.yields_to_peer && !has_claim_)) return Aim::kWatch;
+  if (state_.GivesLease(replicator_->me()) || (record_.yields_to_peer && !has_claim_)) return Aim::kWatch;
   if (primary() != nullptr) {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
   if (detector_.WasDeaf() || record_.loss != Loss::kNone) return Aim::kWatch;
-  if (!state_.MayStand() || !replica_->IsIncarnationDecided() || detector_.IsPeerBusy()) return Aim::kWatch;
+  if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy()) return Aim::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
   if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())
     return Aim::kWatch;
@@ -617,7 +617,7 @@ Authority Failover::authority() const {
 // A removal may run whenever the write of a client may. A node without a peer has no other writer to fear.
 ExpiryDuty Failover::expiry_duty() const {
   const bool serves = primary() != nullptr && route_.kind == Route::Kind::kExecute;
-  return serves || replica_->member_count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
+  return serves || replicator_->member_count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
 }
 
 // Nothing stops two timers from granting a claim. So the first row that applies decides:
@@ -631,10 +631,10 @@ ExpiryDuty Failover::expiry_duty() const {
 // | has served alone, and has then restarted | at once                                                     |
 // | may lack acknowledged writes             | once it has listened for its peer for wait_ms               |
 bool Failover::DoesTimerGrantClaim() const {
-  if (primary() != nullptr || record_.is_forced || replica_->member_count() == 1) return true;
+  if (primary() != nullptr || record_.is_forced || replicator_->member_count() == 1) return true;
   if (AwaitsFirstSync()) return false;
   const Contact* const peer = detector_.peer();
-  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replica_->me()))) return false;
+  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replicator_->me()))) return false;
   if (state_.is_in_sync) return true;
   const auto has_waited_since = [this](uint64_t since_ms) {
     since_ms = std::max({since_ms, leaderless_since_ms_, detector_.able_since_ms()});
@@ -645,15 +645,15 @@ bool Failover::DoesTimerGrantClaim() const {
 }
 
 bool Failover::HasServedAloneLast() const {
-  return state_.epoch.in_sync == std::vector{replica_->me()};
+  return state_.epoch.in_sync == std::vector{replicator_->me()};
 }
 
 // A node that was admitted had all Redis writes of earlier primaries. So it may have parts of their gRPC
 // writes.
 bool Failover::HasWholeTransactions() const {
-  if (is_admitted_) return replica_->HasWholeEvents(state_.epoch.primary);
-  return absl::c_all_of(replica_->data_state().received, [this](const VersionVector::Entry& entry) {
-    return replica_->HasWholeEvents(entry.first) || entry.second <= record_.accepted_parts.At(entry.first);
+  if (is_admitted_) return replicator_->HasWholeEvents(state_.epoch.primary);
+  return absl::c_all_of(replicator_->data_state().received, [this](const VersionVector::Entry& entry) {
+    return replicator_->HasWholeEvents(entry.first) || entry.second <= record_.accepted_parts.At(entry.first);
   });
 }
 
@@ -661,12 +661,12 @@ bool Failover::HasWholeTransactions() const {
 // catch-up. Once this node is in sync again, the parts belong to the data, and must not bar its later claims.
 void Failover::AcceptOrphanedParts() {
   if (!state_.is_in_sync) return;
-  if ((MayServe() || HasInSyncPeer()) && replica_->HasOrphanedFullSync()) {
+  if ((MayServe() || HasInSyncPeer()) && replicator_->HasOrphanedFullSync()) {
     report_.Log("goes on with a mix of old and new data, because no node has the rest of its full Sync",
                 Severity::kWarning);
-    replica_->AbandonOrphanedFullSync();
+    replicator_->AbandonOrphanedFullSync();
   }
-  for (const auto& [origin, counter] : replica_->UnfinishedParts()) {
+  for (const auto& [origin, counter] : replicator_->UnfinishedParts()) {
     if (origin != detector_.latest().sender) record_.accepted_parts.Raise(origin, counter);
   }
 }
@@ -674,15 +674,15 @@ void Failover::AcceptOrphanedParts() {
 void Failover::ServeAlone() {
   const bool is_primary = primary() != nullptr;
   RaiseFence(is_primary ? state_.fence : NextNumber(), state_.claims + 1);
-  replica_->Confirm(UINT64_MAX);
-  record_.accepted_parts.RaiseAll(replica_->UnfinishedParts());
+  replicator_->Confirm(UINT64_MAX);
+  record_.accepted_parts.RaiseAll(replicator_->UnfinishedParts());
   if (is_primary) {
     ConfirmWrites();
   } else if (record_.is_forced) {
     BecomePrimary("an operator has forced it");
   } else if (state_.role == Role::kReplica) {
     BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but may not serve alone"));
-  } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replica_->member_count() == 1) {
+  } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replicator_->member_count() == 1) {
     BecomePrimary(election_reason_);
   } else {
     BecomePrimary(
@@ -709,7 +709,7 @@ void Failover::Become(Origin leader, Arguments... arguments) {
   state_.role = static_cast<Role>(role_.index());
   state_.leader = std::move(leader);
   if (has_leader()) state_.successor.clear();
-  replica_->LogUndoableWrites(false);
+  replicator_->LogUndoableWrites(false);
   ++route_.version;
   if (primary() != nullptr) return;
   aim_ = Aim::kWatch;
@@ -724,7 +724,7 @@ void Failover::BecomeWaiting(std::string why) {
 }
 
 void Failover::BecomePrimary(const std::string& why, Severity severity) {
-  Become<Primary>(replica_->me(), &options_, replica_, &detector_);
+  Become<Primary>(replicator_->me(), &options_, replicator_, &detector_);
   is_admitted_ = true;
   woke_ms_.reset();
   ConfirmWrites();
@@ -733,7 +733,7 @@ void Failover::BecomePrimary(const std::string& why, Severity severity) {
 
 // REQUIRES: the node is the primary.
 void Failover::BeginEpoch(uint64_t number, const std::string& why, Severity severity) {
-  state_.epoch = {number, replica_->me(), primary()->in_sync_set.members()};
+  state_.epoch = {number, replicator_->me(), primary()->in_sync_set.members()};
   if (state_.epoch.in_sync.size() > 1) new_link_ms_.reset();  // The peer has returned.
   report_.SayEpoch(state_.epoch, why, severity);
 }
@@ -760,7 +760,7 @@ Clearance Failover::clearance() const {
 
 // A silent peer may be cut off rather than dead, and take writes. During the lease, it has no claim.
 bool Failover::HasAllWrites(uint64_t now_ms) const {
-  if (replica_->member_count() == 1) return true;
+  if (replicator_->member_count() == 1) return true;
   return primary() != nullptr && primary()->in_sync_set.HasWritesOfReplica() &&
          now_ms < clearance().lease_ends_ms;
 }
@@ -810,7 +810,7 @@ void Failover::UpdateRoute() {
   const bool follows = state_.role == Role::kReplica;
   if ((follows && pending_loss_ == Loss::kNone) || MayServe()) served_ms_ = detector_.running_ms();
   undo_began_ms_ =
-      replica_->IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_)) : std::nullopt;
+      replicator_->IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_)) : std::nullopt;
   const bool refuses = MustRefuse();
   const Route::Kind before = route_.kind;
   if (follows) {
@@ -819,7 +819,7 @@ void Failover::UpdateRoute() {
     route_.kind = primary()->resignation->writes ? Route::Kind::kWait : Route::Kind::kDrain;
   } else {
     // No primary will come to a node that is not a member, so its clients get the error of that state.
-    const bool rejects = replica_->readiness() == Readiness::kNotAMember;
+    const bool rejects = replicator_->readiness() == Readiness::kNotAMember;
     const bool goes_on = primary() != nullptr && before == Route::Kind::kExecute && !refuses;
     const bool executes = MayServe() || goes_on || rejects;
     if (!executes && before == Route::Kind::kExecute) ++route_.version;
@@ -827,8 +827,8 @@ void Failover::UpdateRoute() {
   }
   if (before == Route::Kind::kRefuse && route_.kind != before) ++route_.version;
   route_.peer_id = peer == nullptr ? "" : peer->node_id();
-  route_.peer_address = peer == nullptr ? "" : replica_->peers()[peer->index].address();
-  route_.cluster_id = replica_->cluster_id().final_value();
+  route_.peer_address = peer == nullptr ? "" : replicator_->peers()[peer->index].address();
+  route_.cluster_id = replicator_->cluster_id().final_value();
 }
 
 void Failover::UpdateReport() {
@@ -861,7 +861,7 @@ void Failover::WriteTo(Output* output) {
   record_.is_store_blank = state_.is_store_blank;
   record_.witness_url = state_.witness.url;
   record_.store = state_.witness.store;
-  record_.durability = replica_->options().durability;
+  record_.durability = replicator_->options().durability;
   if (record_ == stored_record_) return;
   stored_record_ = record_;
   output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(record_));
@@ -880,22 +880,22 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_ms_ = alive_ms_;
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
-  if (!index || !replica_->peers()[*index].has_answered()) return std::nullopt;
+  if (!index || !replicator_->peers()[*index].has_answered()) return std::nullopt;
   // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
-  if (replica_->IsUndoing()) return std::nullopt;
+  if (replicator_->IsUndoing()) return std::nullopt;
   sent_ = {*index,
-           {.sender = replica_->me(),
-            .cluster = replica_->options().cluster,
-            .cluster_id = replica_->cluster_id().final_value(),
-            .boot_id = replica_->options().boot_id,
+           {.sender = replicator_->me(),
+            .cluster = replicator_->options().cluster,
+            .cluster_id = replicator_->cluster_id().final_value(),
+            .boot_id = replicator_->options().boot_id,
             .sequence = ++sequence_,
             .sent_ms = sent_ms_,
             .timeout_ms = options_.timeout_ms,
             .state = state_,
-            .version_vector = replica_->confirmable(),
-            .partial_writes = replica_->PartiallySyncedOf(replica_->peers()[*index].node_id()),
+            .version_vector = replicator_->confirmable(),
+            .partial_writes = replicator_->PartiallySyncedOf(replicator_->peers()[*index].node_id()),
             .accepted_parts = record_.accepted_parts,
-            .receiver_address = replica_->peers()[*index].address()}};
+            .receiver_address = replicator_->peers()[*index].address()}};
   AddEcho(&sent_->heartbeat);
   return sent_;
 }
@@ -937,7 +937,7 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
 // busy machine.
 const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
   if (state_.is_stopping || (primary() != nullptr && primary()->resignation)) return "the primary hands over";
-  if (primary() == nullptr || replica_->member_count() == 1) return nullptr;
+  if (primary() == nullptr || replicator_->member_count() == 1) return nullptr;
   if (now_ms >= alive_ms_ + options_.long_pause_ms()) return "the node has stood still";
   const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.timeout_ms();
   if (!HasInSyncPeer() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
@@ -948,7 +948,7 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
 }
 
 uint64_t Failover::NextTimeoutMs() const {
-  if (replica_->member_count() == 1 && has_claim_ && !witness_) return UINT64_MAX;
+  if (replicator_->member_count() == 1 && has_claim_ && !witness_) return UINT64_MAX;
   return options_.heartbeat_ms() - std::min(options_.heartbeat_ms(), alive_ms_ - sent_ms_);
 }
 

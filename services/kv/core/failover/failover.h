@@ -13,7 +13,7 @@
 //
 // While a loss is pending (loss.h), the node neither stands for election nor takes a replica.
 //
-// RawNode runs this state machine in the groups of the replica. A client's command or call may run only in
+// RawNode runs this state machine in the groups of the replicator. A client's command or call may run only in
 // the version of the route in which it was admitted. Its proposal must be `is_undoable`.
 //
 // Pure; not thread-safe. Times are milliseconds of a monotonic clock that is above 0.
@@ -36,15 +36,15 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/witness.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 namespace lamppost::kv {
 
 class Failover {
  public:
-  // Reads the stored epoch. Call it before the replica's first group. DATA_LOSS: the record is damaged. The
-  // replica must outlive the result. witness_url: empty without a witness.
-  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options, Replica* replica,
+  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged. The
+  // replicator must outlive the result. witness_url: empty without a witness.
+  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options, Replicator* replicator,
                                                         const StoreReader& store,
                                                         std::string witness_url = "");
 
@@ -132,8 +132,8 @@ class Failover {
   };
   struct Voter {};
   struct Primary {
-    Primary(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector)
-        : in_sync_set(options, replica, detector) {}
+    Primary(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector)
+        : in_sync_set(options, replicator, detector) {}
 
     InSyncSet in_sync_set;
     std::optional<Resignation> resignation;
@@ -143,13 +143,13 @@ class Failover {
     uint64_t since_ms;
   };
 
-  Failover(const FailoverOptions& options, Replica* replica, EpochRecord record);
+  Failover(const FailoverOptions& options, Replicator* replicator, EpochRecord record);
 
   void OpenWitness(std::string url);
   void NoticePause(uint64_t now_ms);
   bool HasFreshEcho(const Contact& contact) const;
   void UpdateInSync();
-  void ConfigureReplica();
+  void ConfigureReplicator();
   void UpdateLoss();
   void NoteAddresses();
   void LeaveNewStore();
@@ -210,7 +210,7 @@ class Failover {
   void AddEcho(Heartbeat* heartbeat);
 
   const FailoverOptions options_;
-  Replica* const replica_;
+  Replicator* const replicator_;
   FailureDetector detector_;
   FailoverReport report_;
   std::optional<Witness> witness_;

@@ -17,9 +17,9 @@ std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
 
 }  // namespace
 
-FailoverReport::FailoverReport(const FailoverOptions* options, const Replica* replica,
+FailoverReport::FailoverReport(const FailoverOptions* options, const Replicator* replicator,
                                const FailureDetector* detector)
-    : options_(*options), replica_(*replica), detector_(*detector) {
+    : options_(*options), replicator_(*replicator), detector_(*detector) {
   status_.detail = "the node has started, and asks the other members for their primary";
 }
 
@@ -109,15 +109,15 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
   if (!situation.refuses || situation.loss == Loss::kNone ||
       (are_both_new && situation.loss == Loss::kUnknown))
     return std::nullopt;
-  const std::string& self = replica_.options().node_id;
+  const std::string& self = replicator_.options().node_id;
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
-  const std::string peer = index ? replica_.peers()[*index].node_id() : "the other node";
+  const std::string peer = index ? replicator_.peers()[*index].node_id() : "the other node";
   const bool are_both_lost = situation.loss == Loss::kBothStores;
   const bool seems_survivor = are_both_lost ? self < peer : !situation.state.is_store_new;
   const bool is_survivor =
       !index ||
       (detector_.latest().boot_id == 0 ? seems_survivor
-                                       : IsNodeToForce(replica_.me(), situation.state, detector_.latest()));
+                                       : IsNodeToForce(replicator_.me(), situation.state, detector_.latest()));
   const std::string& survivor = is_survivor ? self : peer;
   const std::string& lost = is_survivor ? peer : self;
   std::string description;
@@ -142,7 +142,7 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
 }
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
-  if (replica_.IsUndoing()) return "may not serve clients until it has undone its unacknowledged writes";
+  if (replicator_.IsUndoing()) return "may not serve clients until it has undone its unacknowledged writes";
   if (situation.witness != nullptr && situation.witness->IsPairReplaced()) {
     return "may not serve clients: this node has the data from before a restore; "
            "run 'lamppost restore --join' at its host";
@@ -178,7 +178,7 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
 
 std::string FailoverReport::WhyClientsWait() const {
   std::vector<std::string> names;
-  for (const Peer& peer : replica_.peers()) {
+  for (const Peer& peer : replicator_.peers()) {
     if (!peer.is_retired()) names.push_back(peer.name());
   }
   const std::string peer = absl::StrJoin(names, ",");

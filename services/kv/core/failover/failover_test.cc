@@ -11,7 +11,7 @@
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
@@ -24,7 +24,7 @@ class FailoverTest : public ::testing::Test {
   FailoverTest() : cluster_(testing::FullMesh({"A", "B"}), {.undo_group_bytes = 0}, &recorder_) {
     for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
-      cluster_.Run(node, [](Replica* replica) { replica->SetFence(1); });
+      cluster_.Run(node, [](Replicator* replicator) { replicator->SetFence(1); });
     }
     Replicate(5000);
     Open();
@@ -33,7 +33,7 @@ class FailoverTest : public ::testing::Test {
   // Starts A's state machine from what it has stored.
   void Open() {
     cluster_.Run(kA,
-                 [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
+                 [this](Replicator* replicator) { a_ = Failover::Open({}, replicator, cluster_.disk(kA)).value(); });
   }
 
   void Replicate(uint64_t duration_ms) {
@@ -45,7 +45,7 @@ class FailoverTest : public ::testing::Test {
     }
   }
 
-  Origin OriginOf(testing::NodeIndex node) const { return cluster_.replica(node).me(); }
+  Origin OriginOf(testing::NodeIndex node) const { return cluster_.replicator(node).me(); }
   Epoch EpochOf(uint64_t number, testing::NodeIndex primary) const {
     return {number, OriginOf(primary), {OriginOf(kA), OriginOf(kB)}};
   }
@@ -65,7 +65,7 @@ class FailoverTest : public ::testing::Test {
 
   void Step(const std::optional<Heartbeat>& heartbeat, ServiceLevel level = ServiceLevel::kNormal) {
     Output output;
-    cluster_.Run(kA, [&](Replica*) {
+    cluster_.Run(kA, [&](Replicator*) {
       if (heartbeat) a_->Receive(*heartbeat);
       a_->Step(cluster_.now_ms(), level);
       a_->WriteTo(&output);
@@ -97,7 +97,7 @@ class FailoverTest : public ::testing::Test {
     ElectionState vote = StateOf(Role::kVoter, OriginOf(kA), 2);
     vote.is_in_sync = true;
     Hear(vote);
-    cluster_.Run(kB, [](Replica* replica) { replica->SetFence(2); });
+    cluster_.Run(kB, [](Replicator* replicator) { replicator->SetFence(2); });
     Replicate(200);
     epoch_ = EpochOf(3, kA);
     Hear(ReplicaB());
@@ -106,7 +106,7 @@ class FailoverTest : public ::testing::Test {
     Proposal proposal;
     proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "unconfirmed"}}});
     proposal.is_undoable = true;
-    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
 
   // Lets A begin an undo that its full disk stalls.
@@ -115,30 +115,30 @@ class FailoverTest : public ::testing::Test {
     Proposal proposal;
     proposal.operations.push_back({"y", action::Put{{Value::Kind::kText, "unconfirmed"}}});
     proposal.is_undoable = true;
-    cluster_.Run(kA, [&](Replica* replica) {
-      replica->Propose(proposal);
-      replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kNothing);
+    cluster_.Run(kA, [&](Replicator* replicator) {
+      replicator->Propose(proposal);
+      replicator->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kNothing);
     });
     cluster_.Advance(kTimes.heartbeat_ms());
     Step(ClaimOf(OriginOf(kB)));
-    ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+    ASSERT_TRUE(cluster_.replicator(kA).IsUndoing());
   }
   void ResumeUndo() {
-    cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   }
 
   Heartbeat HeartbeatOfB(const ElectionState& state) const {
     const uint64_t now_ms = cluster_.now_ms();
     return {.sender = OriginOf(kB),
             .cluster = "test",
-            .boot_id = cluster_.replica(kB).options().boot_id,
+            .boot_id = cluster_.replicator(kB).options().boot_id,
             .sequence = now_ms,
             .sent_ms = now_ms,
-            .heard = {cluster_.replica(kA).options().boot_id, now_ms},
+            .heard = {cluster_.replicator(kA).options().boot_id, now_ms},
             .lease_ms = now_ms,
             .timeout_ms = peer_timeout_ms_,
             .state = state,
-            .version_vector = cluster_.replica(kB).version_vector()};
+            .version_vector = cluster_.replicator(kB).version_vector()};
   }
   // B has served alone.
   Heartbeat ClaimOf(const Origin& b) const {
@@ -159,7 +159,7 @@ class FailoverTest : public ::testing::Test {
 TEST_F(FailoverTest, CandidateThatMayLackWritesWaitsForThoseOfItsVoter) {
   Proposal proposal;
   proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
-  cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
+  cluster_.Run(kB, [&](Replicator* replicator) { replicator->Propose(proposal); });
   Hear(StateOf(Role::kWaiting, {}, 1));
   MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
   EXPECT_EQ(a_->state().role, Role::kCandidate);
@@ -172,7 +172,7 @@ class FullCandidateTest : public FailoverTest {
   void HearVoter(ServiceLevel level_of_b, uint64_t duration_ms) {
     Proposal proposal;
     proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
-    cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(kB, [&](Replicator* replicator) { replicator->Propose(proposal); });
     ElectionState of_b = StateOf(Role::kWaiting, {}, 1);
     of_b.service_level = ServiceLevel::kUnready;
     for (uint64_t ms = 0; ms < duration_ms; ms += kTimes.heartbeat_ms()) {
@@ -270,7 +270,7 @@ TEST_F(FailoverTest, ClientsGetErrorsAfterOneLongStepOfAnUndo) {
 TEST_F(FailoverTest, TheWaitForThePeerBeginsAfterALongElection) {
   Proposal proposal;
   proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
-  cluster_.Run(kB, [&](Replica* replica) { replica->Propose(proposal); });
+  cluster_.Run(kB, [&](Replicator* replicator) { replicator->Propose(proposal); });
   Hear(StateOf(Role::kWaiting, {}, 1));
   MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
   EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
@@ -319,23 +319,23 @@ class LostStoreTest : public FailoverTest {
     Proposal proposal;
     proposal.operations.push_back(
         {std::move(key), action::Put{{Value::Kind::kText, std::string(10'000, 'x')}}});
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
   // The same, but B has also collected a tombstone, so A needs a full Sync.
   void LetBGiveUpA() {
     LetBWriteAlone();
     Proposal deletion;
     deletion.operations.push_back({"first", action::Delete()});
-    cluster_.Run(kB, [&](Replica* replica) {
-      replica->SetDiskShort(true);
-      replica->Propose(deletion);
+    cluster_.Run(kB, [&](Replicator* replicator) {
+      replicator->SetDiskShort(true);
+      replicator->Propose(deletion);
     });
     Replicate(20'000);
   }
   // Starts A, and replicates until it has the first part of B's writes.
   void BeginSync() {
     ASSERT_TRUE(cluster_.Start(kA).ok());
-    for (int step = 0; step < 1000 && cluster_.replica(kA).UnfinishedParts().empty(); ++step) {
+    for (int step = 0; step < 1000 && cluster_.replicator(kA).UnfinishedParts().empty(); ++step) {
       if (cluster_.wire().empty()) {
         cluster_.Advance(50);
         for (const testing::NodeIndex node : {kA, kB}) cluster_.RunUntilIdle(node);
@@ -345,7 +345,7 @@ class LostStoreTest : public FailoverTest {
       cluster_.wire().pop_front();
       cluster_.Receive(packet.to, {packet});
     }
-    ASSERT_FALSE(cluster_.replica(kA).UnfinishedParts().empty());
+    ASSERT_FALSE(cluster_.replicator(kA).UnfinishedParts().empty());
     Open();
   }
   void EmptyDiskOfB() {
@@ -358,7 +358,7 @@ class LostStoreTest : public FailoverTest {
 
   // B still answers at first.
   void ExpectForceToEndTheCopy() {
-    ASSERT_TRUE(cluster_.replica(kA).IsFilling());
+    ASSERT_TRUE(cluster_.replicator(kA).IsFilling());
     EXPECT_EQ(ErrorReason(a_->Force()), "FILLING");
     cluster_.Crash(kB, testing::Notice::kAtOnce);
     cluster_.wire().clear();
@@ -366,13 +366,13 @@ class LostStoreTest : public FailoverTest {
     ASSERT_TRUE(a_->Force().ok());
     MsUntilPrimary();
     EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
-    EXPECT_EQ(cluster_.replica(kA).readiness(), Readiness::kReady);
+    EXPECT_EQ(cluster_.replicator(kA).readiness(), Readiness::kReady);
 
     a_.reset();
     cluster_.Crash(kA, testing::Notice::kAtOnce);
     ASSERT_TRUE(cluster_.Start(kA).ok());
     Open();
-    EXPECT_FALSE(cluster_.replica(kA).IsFilling()) << "the force outlasts a restart";
+    EXPECT_FALSE(cluster_.replicator(kA).IsFilling()) << "the force outlasts a restart";
   }
 
   void ExpectWaitUntilForced(absl::string_view description) {
@@ -387,7 +387,7 @@ class LostStoreTest : public FailoverTest {
     EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse) << "neither a restart nor a timer accepts the loss";
 
     Hear(NewB());
-    cluster_.Run(kA, [this](Replica*) { EXPECT_TRUE(a_->Force().ok()); });
+    cluster_.Run(kA, [this](Replicator*) { EXPECT_TRUE(a_->Force().ok()); });
     Hear(NewB());
     EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
     Open();
@@ -419,14 +419,14 @@ TEST_F(LostStoreTest, ForceEndsAFullSyncWhoseSourceIsGone) {
 TEST_F(LostStoreTest, PairWaitsAfterAPartOfAFullSync) {
   LetBGiveUpA();
   BeginSync();
-  ASSERT_TRUE(cluster_.replica(kA).IsFilling());
+  ASSERT_TRUE(cluster_.replicator(kA).IsFilling());
   EmptyDiskOfB();
   ExpectWaitUntilForced("while A was copying");
 
   a_.reset();
   for (const testing::NodeIndex node : {kA, kB}) cluster_.Crash(node, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster_.Start(kA).ok());
-  EXPECT_FALSE(cluster_.replica(kA).IsFilling()) << "A can serve alone again";
+  EXPECT_FALSE(cluster_.replicator(kA).IsFilling()) << "A can serve alone again";
 }
 
 TEST_F(LostStoreTest, PairWaitsIfTheSurvivorKnowsThatItWasDropped) {
@@ -483,8 +483,8 @@ TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   cluster_.Advance(1);
   Step(ClaimOf({"B", OriginOf(kB).incarnation + 1}));
   EXPECT_EQ(a_->status().primary, "B");
-  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
-  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_EQ(cluster_.replicator(kA).data_state().keys, 1u);
+  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
 }
 
 // B has ended its wait in the middle of a catch-up, with half of a transaction.
@@ -493,10 +493,10 @@ TEST_F(FailoverTest, ClaimOfANodeWithAPartOfTheWritesUndoesNothing) {
   Open();
   cluster_.Advance(1);
   Heartbeat heartbeat = ClaimOf(OriginOf(kB));
-  heartbeat.partial_writes = {{OriginOf(kA), cluster_.replica(kA).version_vector().At(OriginOf(kA))}};
+  heartbeat.partial_writes = {{OriginOf(kA), cluster_.replicator(kA).version_vector().At(OriginOf(kA))}};
   Step(heartbeat);
   EXPECT_EQ(a_->status().primary, "B");
-  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
+  EXPECT_EQ(cluster_.replicator(kA).data_state().keys, 1u);
 }
 
 // B's new disk has counted fewer claims than A, so A learns of the first one only from B's role.
@@ -509,7 +509,7 @@ TEST_F(FailoverTest, LaterClaimOfANodeThatNeverHadTheWriteUndoesNothing) {
     heartbeat.state.claims = claims;
     Step(heartbeat);
   }
-  EXPECT_EQ(cluster_.replica(kA).data_state().keys, 1u);
+  EXPECT_EQ(cluster_.replicator(kA).data_state().keys, 1u);
 }
 
 TEST_F(FailoverTest, PrimaryWithAClaimKeepsItsClientsBesideAPeerWithMoreClaims) {

@@ -8,21 +8,21 @@
 namespace lamppost::kv {
 
 bool FailureDetector::IsDeaf() const {
-  return replica_.IsUndoing() || replica_.readiness() == Readiness::kNotAMember;
+  return replicator_.IsUndoing() || replicator_.readiness() == Readiness::kNotAMember;
 }
 
 std::optional<PeerIndex> FailureDetector::OnlyPeer() const {
   const auto peer = absl::c_find_if(
-      replica_.peers(), [](const Peer& each) { return !each.is_retired() && !each.node_id().empty(); });
-  if (peer == replica_.peers().end()) return std::nullopt;
-  return peer - replica_.peers().begin();
+      replicator_.peers(), [](const Peer& each) { return !each.is_retired() && !each.node_id().empty(); });
+  if (peer == replicator_.peers().end()) return std::nullopt;
+  return peer - replicator_.peers().begin();
 }
 
 bool FailureDetector::Receive(Heartbeat heartbeat) {
   const std::optional<PeerIndex> index = OnlyPeer();
-  const Peer* const peer = index ? &replica_.peers()[*index] : nullptr;
-  const bool is_foreign = heartbeat.cluster != replica_.options().cluster ||
-                          ClusterId::FromFinal(heartbeat.cluster_id).IsForeignTo(replica_.cluster_id());
+  const Peer* const peer = index ? &replicator_.peers()[*index] : nullptr;
+  const bool is_foreign = heartbeat.cluster != replicator_.options().cluster ||
+                          ClusterId::FromFinal(heartbeat.cluster_id).IsForeignTo(replicator_.cluster_id());
   if (is_foreign || (peer != nullptr && peer->node_id() != heartbeat.sender.node_id)) return false;
   // Suppose that this node starts while its peer stores a large command. The peer cannot answer Syncs, so its
   // process stays unverified. But it is alive, and may have writes that this node lacks.
@@ -36,7 +36,7 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
   }
   if (heartbeat.sequence <= contact_.latest.sequence) return false;
   const bool was_reached = contact_.reached_ms.has_value();
-  if (heartbeat.heard.boot_id != replica_.options().boot_id) {
+  if (heartbeat.heard.boot_id != replicator_.options().boot_id) {
     heartbeat.heard = {};
     heartbeat.lease_ms = 0;
   }
@@ -59,22 +59,22 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   const bool is_member = OnlyPeer() == contact_.index;
   timeout_ms_ = std::max(options_.timeout_ms, is_member ? contact_.latest.timeout_ms : 0);
   contact_.is_new = false;
-  const uint64_t boot_id = is_member ? replica_.peers()[contact_.index].report().boot_id : 0;
+  const uint64_t boot_id = is_member ? replicator_.peers()[contact_.index].report().boot_id : 0;
   const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id);
   is_reached_ =
       contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
   reached_ms_ = contact_.reached_ms.value_or(reached_ms_);
   if (IsDeaf()) deaf_ms_ = running_ms_;
-  const auto is_answering = [this](const Peer& peer) { return replica_.members().IsAnswering(peer); };
-  const bool has_answers = absl::c_any_of(replica_.peers(), is_answering);
+  const auto is_answering = [this](const Peer& peer) { return replicator_.members().IsAnswering(peer); };
+  const bool has_answers = absl::c_any_of(replicator_.peers(), is_answering);
   answering_since_ms_ =
       has_answers ? std::make_optional(answering_since_ms_.value_or(running_ms_)) : std::nullopt;
 }
 
 uint64_t FailureDetector::CounterAt(const Contact& contact, const Origin& origin) const {
   return std::max(contact.latest.version_vector.At(origin),
-                  replica_.peers()[contact.index].report().version_vector.At(origin));
+                  replicator_.peers()[contact.index].report().version_vector.At(origin));
 }
 
 bool FailureDetector::Has(const Contact& contact, const VersionVector& writes) const {

@@ -56,8 +56,8 @@ struct ElectionState {
   Role role = Role::kWaiting;
   Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
   Epoch epoch;         // Stored.
-  uint64_t fence = 1;  // Stored; see Replica::SetFence.
-  // Stored. How often a node has begun to serve alone with a claim. It is a part of the replica's fence.
+  uint64_t fence = 1;  // Stored; see Replicator::SetFence.
+  // Stored. How often a node has begun to serve alone with a claim. It is a part of the replicator's fence.
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
   bool is_in_sync = false;   // It may serve without the primary; see Failover::UpdateInSync.
@@ -94,8 +94,8 @@ struct Heartbeat {
   uint64_t lease_ms = 0;
   uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
   ElectionState state;
-  VersionVector version_vector;       // Replica::confirmable.
-  VersionVector partial_writes = {};  // Replica::PartiallySyncedOf the receiver.
+  VersionVector version_vector;       // Replicator::confirmable.
+  VersionVector partial_writes = {};  // Replicator::PartiallySyncedOf the receiver.
   VersionVector accepted_parts = {};  // As in EpochRecord.
   bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
   std::string receiver_address = {};  // At which the sender reaches the receiver.

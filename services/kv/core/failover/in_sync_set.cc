@@ -32,22 +32,22 @@ bool LagMeter::IsClose(uint64_t now_ms) const {
   return std::max(previous_round_ms_, RoundMs(now_ms)) < kCloseRoundMs;
 }
 
-InSyncSet::InSyncSet(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector)
+InSyncSet::InSyncSet(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector)
     : options_(*options),
-      replica_(*replica),
+      replicator_(*replicator),
       detector_(*detector),
-      first_counter_(replica->version_vector().At(replica->me())) {
+      first_counter_(replicator->version_vector().At(replicator->me())) {
   if (const Contact* const peer = detector_.peer()) {
     Meet(*peer);
     const ElectionState& state = peer->state();
-    if (state.leader == replica_.me() && state.is_in_sync && !state.is_stopping) Join(/*confirmed=*/0);
+    if (state.leader == replicator_.me() && state.is_in_sync && !state.is_stopping) Join(/*confirmed=*/0);
   }
   UpdateClearance();
 }
 
 // A counter of 0 also needs a position that is not confirmed from the start.
 uint64_t InSyncSet::position() const {
-  return std::max(first_counter_, replica_.last_written_counter()) + 1;
+  return std::max(first_counter_, replicator_.last_written_counter()) + 1;
 }
 
 uint64_t InSyncSet::confirmed_counter() const {
@@ -69,7 +69,7 @@ void InSyncSet::Meet(const Contact& contact) {
 }
 
 bool InSyncSet::Follows(const Contact& contact) const {
-  return contact.state().role == Role::kReplica && contact.state().leader == replica_.me();
+  return contact.state().role == Role::kReplica && contact.state().leader == replicator_.me();
 }
 
 std::string InSyncSet::Update(Rejoin rejoin) {
@@ -115,17 +115,17 @@ void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
 // A follower is not behind as long as this node's own disk has not caught up either.
 void InSyncSet::Observe(const Contact& contact) {
   const uint64_t now_ms = detector_.running_ms();
-  follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()), replica_.confirmable());
+  follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()), replicator_.confirmable());
   ObserveEcho(contact, detector_.now_ms());
-  const uint64_t frame = replica_.peers()[contact.index].furthest_frame();
+  const uint64_t frame = replicator_.peers()[contact.index].furthest_frame();
   const bool has_further_frame = std::exchange(follower_.furthest_frame, frame) < frame;
   // A replica with a full disk takes the frames of ever longer Syncs, and then refuses each of them.
   if (has_further_frame && contact.state().service_level == ServiceLevel::kNormal)
     follower_.progress_ms = now_ms;
   if (state() == State::kOut) return;
   if (state() == State::kJoining && !detector_.Has(contact, follower_.base)) return;
-  const uint64_t confirmed = detector_.CounterAt(contact, replica_.me()) + 1;
-  const bool has_all = confirmed > replica_.confirmable().At(replica_.me());
+  const uint64_t confirmed = detector_.CounterAt(contact, replicator_.me()) + 1;
+  const bool has_all = confirmed > replicator_.confirmable().At(replicator_.me());
   if (confirmed > follower_.confirmed || has_all) follower_.progress_ms = now_ms;
   follower_.confirmed = std::max(follower_.confirmed, confirmed);
 }
@@ -140,8 +140,8 @@ bool InSyncSet::MayJoin(Rejoin rejoin) const {
 
 // In the middle of a catch-up, the follower may have parts of transactions.
 bool InSyncSet::HasCaughtUp(const Contact& contact) const {
-  const Peer& peer = replica_.peers()[contact.index];
-  const Origin self = replica_.me();
+  const Peer& peer = replicator_.peers()[contact.index];
+  const Origin self = replicator_.me();
   return detector_.Has(contact, follower_.base) && peer.link().HasOnlyPushes() &&
          peer.report().incoming.At(self) <= detector_.CounterAt(contact, self);
 }
@@ -156,7 +156,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
   if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
     return follower_.is_late ? "answers too late to confirm the primary" : kSilent;
   if (follower_.lacks_rescue) return "lacks the writes of a rescue";
-  const Peer& peer = replica_.peers()[contact.index];
+  const Peer& peer = replicator_.peers()[contact.index];
   // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.
   if (state() == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)
     return "cannot store the writes";
@@ -169,7 +169,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
 // confirmed: the greatest position that need not wait for this replica.
 void InSyncSet::Join(uint64_t confirmed) {
   follower_.state = State::kJoining;
-  follower_.base = replica_.version_vector();
+  follower_.base = replicator_.version_vector();
   follower_.lacks_rescue = false;
   follower_.brought = detector_.latest().version_vector;
   follower_.confirmed = confirmed;
@@ -191,11 +191,11 @@ bool InSyncSet::AreRepliesHeldBack() {
   if (state() != State::kOut || IsPeerClose()) follower_.throttle = Throttle();
   const Contact* const contact = ContactOfFollower();
   if (contact == nullptr) return false;
-  const OutgoingLink& link = replica_.peers()[contact->index].link();
+  const OutgoingLink& link = replicator_.peers()[contact->index].link();
   const Throttle::Traffic traffic = {
-      .written_bytes = replica_.written_bytes(),
+      .written_bytes = replicator_.written_bytes(),
       .delivered_bytes = link.window().acknowledged_bytes(),
-      .is_link_busy = link.window().bytes() >= replica_.options().window_bytes / 2};
+      .is_link_busy = link.window().bytes() >= replicator_.options().window_bytes / 2};
   return link.IsReplicating() && !follower_.throttle.Update(detector_.running_ms(), traffic);
 }
 
@@ -211,7 +211,7 @@ void InSyncSet::UpdateClearance() {
 }
 
 std::vector<Origin> InSyncSet::members() const {
-  std::vector<Origin> members = {replica_.me()};
+  std::vector<Origin> members = {replicator_.me()};
   if (state() == State::kInSync) members.push_back(follower_.origin);
   std::sort(members.begin(), members.end());
   return members;

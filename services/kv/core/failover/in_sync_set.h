@@ -25,7 +25,7 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/throttle.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 namespace lamppost::kv {
 
@@ -50,7 +50,7 @@ class InSyncSet {
  public:
   // Begins with the primary alone. A voter that was in sync joins at once, so that the first reply waits for
   // it. All arguments must outlive this object.
-  InSyncSet(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector);
+  InSyncSet(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector);
 
   // When a replica that is out may join.
   enum class Rejoin {
@@ -73,7 +73,7 @@ class InSyncSet {
   bool IsPeerClose() const { return follower_.lag.IsClose(detector_.running_ms()); }
   // Whether the replica is in sync, and this node has the writes that the replica had when it joined.
   bool HasWritesOfReplica() const {
-    return state() == State::kInSync && follower_.brought.IsCoveredBy(replica_.version_vector());
+    return state() == State::kInSync && follower_.brought.IsCoveredBy(replicator_.version_vector());
   }
   // As Failover::position and Failover::clearance.
   uint64_t position() const;
@@ -120,7 +120,7 @@ class InSyncSet {
   void UpdateClearance();
 
   const FailoverOptions& options_;
-  const Replica& replica_;
+  const Replicator& replicator_;
   const FailureDetector& detector_;
   const uint64_t first_counter_;  // Of this node, when it became the primary.
   Follower follower_;

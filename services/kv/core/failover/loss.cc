@@ -13,23 +13,23 @@ namespace {
 // Whether the node has a part of a catch-up that the peer cannot complete, and that neither has accepted.
 bool HasOrphanedParts(const LossEvidence& evidence) {
   const Heartbeat& peer = evidence.detector.latest();
-  VersionVector settled = evidence.replica.version_vector();
+  VersionVector settled = evidence.replicator.version_vector();
   settled.RaiseAll(evidence.record.accepted_parts);
   settled.RaiseAll(peer.accepted_parts);
   // A heartbeat can be older than the parts, so the answers to Syncs count, too.
-  for (const Peer& member : evidence.replica.peers()) {
+  for (const Peer& member : evidence.replicator.peers()) {
     if (member.is_retired()) continue;
     settled.RaiseAll(member.report().version_vector);
     settled.Raise(member.origin(), UINT64_MAX);
   }
   settled.Raise(peer.sender, UINT64_MAX);
-  return !evidence.replica.data_state().received.IsCoveredBy(settled);
+  return !evidence.replicator.data_state().received.IsCoveredBy(settled);
 }
 
 // Whether the node's latest news is that an earlier store of the peer has served without it.
 bool WasDropped(const LossEvidence& evidence) {
   const Epoch& epoch = evidence.state.epoch;
-  const auto is_self = [&](const Origin& node) { return node.node_id == evidence.replica.options().node_id; };
+  const auto is_self = [&](const Origin& node) { return node.node_id == evidence.replicator.options().node_id; };
   return epoch.number > 0 && epoch.primary != evidence.detector.latest().sender &&
          absl::c_none_of(epoch.in_sync, is_self);
 }
@@ -76,7 +76,7 @@ Loss FindLossBesideNewStore(const LossEvidence& evidence) {
     const std::optional<std::vector<std::string>> named = witness->NamedSinceStartOfPeer();
     if (!named && !(state.is_store_new && witness->has_failed())) return Loss::kUnknown;
     if (named && !named->empty()) {
-      const bool is_named = absl::c_linear_search(*named, evidence.replica.options().node_id);
+      const bool is_named = absl::c_linear_search(*named, evidence.replicator.options().node_id);
       return is_named && !state.is_store_new ? Loss::kNone : Loss::kWritesOfPeer;
     }
     if (named && are_both_blank && witness->is_registered()) return Loss::kBothStores;

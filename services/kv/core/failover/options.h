@@ -29,7 +29,7 @@ struct FailoverOptions {
   uint64_t drain_ms = 500;  // The time for the outstanding replies of a primary that hands over.
 
   constexpr uint64_t heartbeat_ms() const { return std::min(timeout_ms / 20, kHeartbeatMaxMs); }
-  // How long a primary may reply after it has sent a heartbeat that its replicas have echoed.
+  // How long a primary may reply after it has sent a heartbeat that its replica has echoed.
   constexpr uint64_t lease_ms() const { return timeout_ms / 2; }
   // The running time between two groups. The rest of a longer interval is a pause.
   constexpr uint64_t step_max_ms() const { return timeout_ms / 8; }

@@ -1,6 +1,6 @@
 // Decides which commit a Redis reply waits for: the latest unconfirmed one that has changed one of its keys.
 //
-// A commit is *confirmed* once it is as durable as the node's mode requires, and the in-sync replicas have
+// A commit is *confirmed* once it is as durable as the node's mode requires, and the in-sync replica has
 // confirmed the Redis writes up to it. Until then, a fail-over or a power failure can take it back. Commits
 // are confirmed in order. Amazon MemoryDB tracks its keys in the same way (Y. Taleb et al., SIGMOD 2024).
 //
@@ -35,7 +35,7 @@ class UnconfirmedKeys {
   };
 
   // Call it before the commit of each group, with the route at the end of that group. With a new version of
-  // the route, all replies wait for this commit, because the replicas may lack any key of a new primary.
+  // the route, all replies wait for this commit, because the replica may lack any key of a new primary.
   void Add(Commit commit, const Route& route);
   // flushed: as CommitPipeline::flushed. Publish the route of the latest Add before the new confirmed().
   void Confirm(uint64_t flushed, const Clearance& clearance);

@@ -27,13 +27,13 @@ std::string NodeIdOf(const std::string& store) {
 
 }  // namespace
 
-Witness::Witness(const FailoverOptions* options, const Replica* replica, const FailureDetector* detector,
+Witness::Witness(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector,
                  WitnessState own, bool is_forced)
     : options_(*options),
-      replica_(*replica),
+      replicator_(*replicator),
       detector_(*detector),
       own_(std::move(own)),
-      store_(StoreName(replica->options().node_id, own_.store)),
+      store_(StoreName(replicator->options().node_id, own_.store)),
       is_forced_(is_forced) {}
 
 void Witness::Receive(WitnessAnswer answer) {
@@ -89,7 +89,7 @@ void Witness::Call(Phase phase, WitnessCall call) {
   due_ms_ = detector_.running_ms() +
             (phase == Phase::kReading ? options_.witness_call_ms() : options_.witness_write_ms());
   call.id = ++call_id_;
-  call.cluster_id = replica_.cluster_id().value;
+  call.cluster_id = replicator_.cluster_id().value;
   call.addresses = addresses_;
   call.registers = phase == Phase::kRegistering;
   call_ = std::move(call);
@@ -157,17 +157,17 @@ void Witness::OnWritten() {
 // The peer may have won a claim without this node's knowledge. Its echo proves that it has given up each
 // claim that the read has seen. A later claim and the release have the same condition, so one of them fails.
 std::string Witness::ReleaseAfterEcho() {
-  const Contact* const replica = peer();
-  if (replica == nullptr || !SharesWitness(*replica) || !SharesFinalId(*replica)) return "";
-  const ElectionState& other = replica->state();
-  const bool follows = other.role == Role::kReplica && other.leader == replica_.me() && other.is_in_sync;
-  if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
+  const Contact* const replicator = peer();
+  if (replicator == nullptr || !SharesWitness(*replicator) || !SharesFinalId(*replicator)) return "";
+  const ElectionState& other = replicator->state();
+  const bool follows = other.role == Role::kReplica && other.leader == replicator_.me() && other.is_in_sync;
+  if (!follows || replicator->latest.heard.sent_ms <= read_ms_) return "";
   if (MustRegister()) {
     Call(Phase::kRegistering, {});
     return "";
   }
-  Write({store_, StoreNameOf(*replica)});
-  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
+  Write({store_, StoreNameOf(*replicator)});
+  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replicator))) return "";
   return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
                       "; if they were lost without a copy, so are the latest acknowledged writes");
 }
@@ -179,7 +179,7 @@ bool Witness::Names(const std::string& store) const {
 // Whether it has the node id of this node or of the reached peer, but is not that node's present store.
 bool Witness::IsOtherStore(const std::string& store) const {
   const std::string node_id = NodeIdOf(store);
-  if (node_id == replica_.options().node_id) return store != store_;
+  if (node_id == replicator_.options().node_id) return store != store_;
   return peer() != nullptr && node_id == peer()->node_id() && store != StoreNameOf(*peer());
 }
 
@@ -195,8 +195,8 @@ bool Witness::SharesWitness(const Contact& peer) const {
 
 // A node with a provisional id may come to look for the record under another one.
 bool Witness::SharesFinalId(const Contact& peer) const {
-  const ClusterId& own = replica_.cluster_id();
-  return own.is_final && replica_.peers()[peer.index].report().cluster_id == own;
+  const ClusterId& own = replicator_.cluster_id();
+  return own.is_final && replicator_.peers()[peer.index].report().cluster_id == own;
 }
 
 std::optional<std::vector<std::string>> Witness::NamedSinceStartOfPeer() const {
@@ -212,7 +212,7 @@ bool Witness::AwaitsRelease() const {
 }
 
 bool Witness::NamesOwnStore(uint64_t store) const {
-  return Names(StoreName(replica_.options().node_id, store));
+  return Names(StoreName(replicator_.options().node_id, store));
 }
 
 bool Witness::IsPairReplaced() const {
@@ -233,7 +233,7 @@ std::string Witness::WhyNoClaim() const {
 // The first row that applies decides. Mistakes of the set-up come first, because waiting does not end them.
 std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   const Contact* const other = peer();
-  if (replica_.member_count() == 1)
+  if (replicator_.member_count() == 1)
     return "--witness needs exactly two members, but there is only one; use 'lamppost member add'";
   if (other != nullptr && other->state().witness.url != own_.url) {
     const std::string& url = other->state().witness.url;

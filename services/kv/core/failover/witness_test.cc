@@ -15,18 +15,18 @@
 #include "services/kv/core/failover/failover.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
-class WitnessTest : public testing::ReplicaTest {
+class WitnessTest : public testing::ReplicatorTest {
  protected:
   static constexpr char kUrl[] = "http://w:8000";
   static constexpr char kStoreOfB[] = "B/00000000000000b1";
   static constexpr uint64_t kIncarnation = 7;
 
-  explicit WitnessTest(Durability durability = Durability::kSync) : ReplicaTest({.durability = durability}) {
+  explicit WitnessTest(Durability durability = Durability::kSync) : ReplicatorTest({.durability = durability}) {
     Restart();
   }
 
@@ -34,12 +34,12 @@ class WitnessTest : public testing::ReplicaTest {
     a_.reset();
     cluster_.Crash(0, testing::Notice::kAtOnce);
     EXPECT_TRUE(cluster_.Start(0).ok());
-    cluster_.Run(0, [&](Replica* replica) {
-      a_ = Failover::Open({.wait_ms = 3000}, replica, cluster_.disk(0), url).value();
+    cluster_.Run(0, [&](Replicator* replicator) {
+      a_ = Failover::Open({.wait_ms = 3000}, replicator, cluster_.disk(0), url).value();
     });
     call_.reset();
     Pass(300, std::nullopt);
-    EXPECT_TRUE(cluster_.replica(0).IsIncarnationDecided());
+    EXPECT_TRUE(cluster_.replicator(0).IsIncarnationDecided());
   }
 
   // Takes effect with the next Restart.
@@ -55,7 +55,7 @@ class WitnessTest : public testing::ReplicaTest {
   void Pass(uint64_t duration_ms, const std::optional<ElectionState>& of_b) {
     for (uint64_t passed_ms = 0; passed_ms < duration_ms; passed_ms += 100) {
       const ElectionState& state = a_->state();
-      cluster_.Run(1, [&](Replica* b) { b->SetFence((state.claims << 32) + state.fence); });
+      cluster_.Run(1, [&](Replicator* b) { b->SetFence((state.claims << 32) + state.fence); });
       cluster_.Advance(100);
       for (int round = 0; round < 4; ++round) {
         for (const testing::NodeIndex node : {0, 1}) cluster_.RunUntilIdle(node);
@@ -63,7 +63,7 @@ class WitnessTest : public testing::ReplicaTest {
           cluster_.Receive(packet.to, {packet});
       }
       Output output;
-      cluster_.Run(0, [&](Replica*) {
+      cluster_.Run(0, [&](Replicator*) {
         if (of_b) a_->Receive(HeartbeatOfB(*of_b));
         a_->Step(cluster_.now_ms(), ServiceLevel::kNormal);
         a_->WriteTo(&output);
@@ -76,16 +76,16 @@ class WitnessTest : public testing::ReplicaTest {
 
   Heartbeat HeartbeatOfB(const ElectionState& state) const {
     const uint64_t echoed_ms = echoed_ms_.value_or(cluster_.now_ms() - 100);
-    return {.sender = cluster_.replica(1).me(),
+    return {.sender = cluster_.replicator(1).me(),
             .cluster = "test",
-            .boot_id = cluster_.replica(1).options().boot_id,
+            .boot_id = cluster_.replicator(1).options().boot_id,
             .sequence = cluster_.now_ms(),
             .sent_ms = cluster_.now_ms(),
-            .heard = {cluster_.replica(0).options().boot_id, echoed_ms},
+            .heard = {cluster_.replicator(0).options().boot_id, echoed_ms},
             .lease_ms = echoed_ms,
             .timeout_ms = timeout_of_b_ms_,
             .state = state,
-            .version_vector = cluster_.replica(1).version_vector(),
+            .version_vector = cluster_.replicator(1).version_vector(),
             .receiver_address = "a:8000"};
   }
 
@@ -100,17 +100,17 @@ class WitnessTest : public testing::ReplicaTest {
     state.loss = Loss::kNone;
     return state;
   }
-  ElectionState ReplicaB() const { return StateOfB(Role::kReplica, cluster_.replica(0).me()); }
+  ElectionState ReplicaB() const { return StateOfB(Role::kReplica, cluster_.replicator(0).me()); }
   ElectionState PrimaryB() const {
-    const Origin b = cluster_.replica(1).me();
+    const Origin b = cluster_.replicator(1).me();
     ElectionState state = StateOfB(Role::kPrimary, b);
-    state.epoch = {9, b, {cluster_.replica(0).me(), b}};
+    state.epoch = {9, b, {cluster_.replicator(0).me(), b}};
     return state;
   }
 
   void ElectA() {
     Pass(300, StateOfB(Role::kWaiting, {}));
-    Pass(300, StateOfB(Role::kVoter, cluster_.replica(0).me()));
+    Pass(300, StateOfB(Role::kVoter, cluster_.replicator(0).me()));
     ASSERT_EQ(a_->state().role, Role::kPrimary);
     EXPECT_FALSE(Replies()) << "an election alone does not let the primary reply";
     Pass(800, ReplicaB());
@@ -249,8 +249,8 @@ TEST_F(WitnessTest, StoreWithANewNameTellsItsFormerNameFromThatOfASuccessor) {
 TEST_F(WitnessTest, CleansUpWithoutThePeerOnlyWithAClaim) {
   ElectA();
   cluster_.Crash(1, testing::Notice::kAtOnce);
-  cluster_.Run(0, [](Replica* replica) { replica->SetDiskShort(true); });
-  const Replica& a = cluster_.replica(0);
+  cluster_.Run(0, [](Replicator* replicator) { replicator->SetDiskShort(true); });
+  const Replicator& a = cluster_.replicator(0);
   Pass(2 * a.options().absence_ms, std::nullopt);
   EXPECT_FALSE(a.ExpiresEarly());
   Accept(Show(Both()));
@@ -356,7 +356,7 @@ TEST_F(WitnessTest, PairRegistersItsAddressesBeforeItIsProtected) {
   Pass(200, ReplicaB());
   const std::optional<WitnessCall> write = TakeWrite();
   ASSERT_TRUE(write && write->registers);
-  EXPECT_EQ(write->addresses, (std::vector<std::string>{"a:8000", cluster_.replica(0).peers()[0].address()}));
+  EXPECT_EQ(write->addresses, (std::vector<std::string>{"a:8000", cluster_.replicator(0).peers()[0].address()}));
   Accept(write, ReplicaB());
   EXPECT_NE(Problem(), "");
   is_registered_ = true;
@@ -446,7 +446,7 @@ TEST_F(WitnessTest, WitnessThatOnlyAnswersReadsIsNoProtection) {
 TEST_F(WitnessTest, CallsNameTheRecordByTheClusterId) {
   Pass(300, PrimaryB());
   ASSERT_TRUE(call_);
-  EXPECT_EQ(call_->cluster_id, cluster_.replica(1).cluster_id().final_value());
+  EXPECT_EQ(call_->cluster_id, cluster_.replicator(1).cluster_id().final_value());
 }
 
 TEST_F(WitnessTest, NodeWithoutAWitnessSaysThatItsPeerHasOne) {
@@ -581,7 +581,7 @@ TEST_F(WitnessTest, PartsThatTheNodeHadWhileItWasInSyncBarNoLaterClaim) {
   Pass(300, PrimaryB());
   const std::string both = Both();
   Restart();
-  ASSERT_FALSE(cluster_.replica(0).HasWholeEvents(chunk.clock.origin));
+  ASSERT_FALSE(cluster_.replicator(0).HasWholeEvents(chunk.clock.origin));
   Pass(4000, std::nullopt);
   EXPECT_TRUE(Show(both));
 }
@@ -654,7 +654,7 @@ TEST_F(NewPeerTest, PrimaryWithoutAClaimTrustsNoReadFromBeforeTheStartOfItsPeer)
   Pass(1100, std::nullopt);
   const WitnessCall early = call_.value();
   RestartB();
-  const ElectionState follower = NewB(Role::kReplica, cluster_.replica(0).me());
+  const ElectionState follower = NewB(Role::kReplica, cluster_.replicator(0).me());
   a_->Receive(WitnessAnswer{early.id, absl::OkStatus(), kIncarnation, version_, Both()});
   Pass(2500, follower);
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
@@ -679,7 +679,7 @@ TEST_F(NewPeerTest, PrimaryThatHasLostItsReplicaTakesNoNewOneWithoutARecord) {
   ElectA();
   Pass(2500, std::nullopt);
   RestartB();
-  const ElectionState follower = NewB(Role::kReplica, cluster_.replica(0).me());
+  const ElectionState follower = NewB(Role::kReplica, cluster_.replicator(0).me());
   Pass(500, follower);
   ShowTwice("", follower);
   Pass(2500, follower);
@@ -700,7 +700,7 @@ TEST_F(NewPeerTest, PrimaryThatRefusesStepsDownSoThatBothNodesNameTheForce) {
   ElectA();
   Pass(6000, std::nullopt);
   RestartB();
-  Pass(300, NewB(Role::kReplica, cluster_.replica(0).me()));
+  Pass(300, NewB(Role::kReplica, cluster_.replicator(0).me()));
   EXPECT_EQ(a_->state().role, Role::kWaiting);
   EXPECT_EQ(a_->status().loss.value().node_to_force, "A");
   ASSERT_TRUE(a_->Force().ok());
@@ -726,8 +726,8 @@ TEST_F(NewPeerTest, SingleNodeGetsAPeerAndAWitnessAtOnce) {
   Restart();
   Pass(300, NewB());
   ShowTwice("", NewB());
-  Pass(300, NewB(Role::kVoter, cluster_.replica(0).me()));
-  Pass(1000, NewB(Role::kReplica, cluster_.replica(0).me()));
+  Pass(300, NewB(Role::kVoter, cluster_.replicator(0).me()));
+  Pass(1000, NewB(Role::kReplica, cluster_.replicator(0).me()));
   EXPECT_EQ(a_->status().in_sync, (std::vector<std::string>{"A", "B"}));
 }
 
@@ -808,7 +808,7 @@ TEST_F(BlankStoresTest, RestoreAtThePeerEndsTheWait) {
 }
 
 TEST_F(BlankStoresTest, PairThatHasServedOnlyWarnsWhenTheWitnessReturns) {
-  const Origin a = cluster_.replica(0).me();
+  const Origin a = cluster_.replicator(0).me();
   Pass(6000, BlankB());
   Pass(300, BlankB(Role::kVoter, a));
   Pass(900, BlankB(Role::kReplica, a));

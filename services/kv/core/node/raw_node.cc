@@ -35,19 +35,19 @@ absl::Status FilesDeleted() {
 
 }  // namespace
 
-RawNode::RawNode(std::unique_ptr<Replica> replica, Storage* storage)
-    : replica_(std::move(replica)), storage_(storage), pipeline_(replica_.get(), storage) {}
+RawNode::RawNode(std::unique_ptr<Replicator> replicator, Storage* storage)
+    : replicator_(std::move(replicator)), storage_(storage), pipeline_(replicator_.get(), storage) {}
 
-absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, Storage* storage,
+absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover,
                                                        std::string witness_url) {
   if (failover) options.shape = Shape::kPair;
-  absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(std::move(options), storage);
-  if (!replica.ok()) return replica.status();
-  std::unique_ptr<RawNode> node(new RawNode(*std::move(replica), storage));
+  absl::StatusOr<std::unique_ptr<Replicator>> replicator = Replicator::Open(std::move(options), storage);
+  if (!replicator.ok()) return replicator.status();
+  std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage));
   if (!failover) return node;
   absl::StatusOr<std::unique_ptr<Failover>> opened =
-      Failover::Open(*failover, node->replica_.get(), *storage, std::move(witness_url));
+      Failover::Open(*failover, node->replicator_.get(), *storage, std::move(witness_url));
   if (!opened.ok()) return opened.status();
   node->failover_ = *std::move(opened);
   return node;
@@ -55,10 +55,10 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicaOptions options, S
 
 void RawNode::Start(Host host) {
   host_ = std::move(host);
-  replica_->ObserveProgress(host_.on_progress);
-  replica_->ObserveMerges(host_.on_merge);
-  replica_->ObserveUndos(host_.on_undo);
-  judge_.emplace(replica_.get(), NowMs());
+  replicator_->ObserveProgress(host_.on_progress);
+  replicator_->ObserveMerges(host_.on_merge);
+  replicator_->ObserveUndos(host_.on_undo);
+  judge_.emplace(replicator_.get(), NowMs());
 }
 
 // Inputs.
@@ -70,10 +70,10 @@ void RawNode::Begin(uint64_t unix_us) {
   began_ms_ = NowMs();
   // The connections that have waited for unconfirmed writes are closed by now.
   if (failover_ != nullptr && !Serves() && failover_->route().kind != Route::Kind::kDrain)
-    replica_->DiscountUnconfirmed();
-  replica_->Begin(began_ms_, unix_us);
-  replica_->LimitData(Serves());
-  full_at_bytes_ = replica_->written_bytes() + host_.group_bytes_max;
+    replicator_->DiscountUnconfirmed();
+  replicator_->Begin(began_ms_, unix_us);
+  replicator_->LimitData(Serves());
+  full_at_bytes_ = replicator_->written_bytes() + host_.group_bytes_max;
   AnnounceKeyChanges();
 }
 
@@ -84,7 +84,7 @@ bool RawNode::Serves() const {
 }
 
 void RawNode::Receive(LinkId link, const SyncMessage& message) {
-  replica_->Receive(link, message);
+  replicator_->Receive(link, message);
   AnnounceKeyChanges();
   RunReadOnly();
 }
@@ -95,7 +95,7 @@ absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
                      "cannot rescue: the other node is the primary; name that node in --node");
   }
-  absl::StatusOr<bool> is_merged = replica_->Rescue(std::move(part));
+  absl::StatusOr<bool> is_merged = replicator_->Rescue(std::move(part));
   if (failover_ != nullptr && is_merged.value_or(false)) failover_->NoteRescue();
   AnnounceKeyChanges();
   return is_merged;
@@ -128,7 +128,7 @@ void RawNode::ProposeFirst(Write write) {
 }
 
 bool RawNode::IsOverloaded() const {
-  return replica_->IsCongested() || replica_->evictor().IsBehind();
+  return replicator_->IsCongested() || replicator_->evictor().IsBehind();
 }
 
 bool RawNode::MustDefer() const {
@@ -168,7 +168,7 @@ void RawNode::Run(Write write) {
   write.proposal.may_have_run_elsewhere =
       write.proposal.is_retry && failover_ != nullptr && !failover_->KnowsAllRequests(NowMs());
   write.proposal.has_all_writes = write.proposal.transact && failover_ && failover_->HasAllWrites(NowMs());
-  replica_->Propose(std::move(write.proposal));
+  replicator_->Propose(std::move(write.proposal));
   AnnounceKeyChanges();
 }
 
@@ -184,7 +184,7 @@ void RawNode::RunReadOnly() {
 
 void RawNode::AnnounceKeyChanges() {
   if (!host_.on_key_changes) return;
-  KeyChanges* const changes = replica_->key_changes();
+  KeyChanges* const changes = replicator_->key_changes();
   host_.on_key_changes(changes->From(std::exchange(announced_key_changes_, changes->Seal())));
 }
 
@@ -198,7 +198,7 @@ Output* RawNode::Stage() {
     failover_->Step(NowMs(), judge_->service_level());
     is_deciding_ = false;
   }
-  output_ = replica_->TakeOutput();
+  output_ = replicator_->TakeOutput();
   for (Reply& reply : std::exchange(rejected_, {})) output_.replies.push_back(std::move(reply));
   if (has_decided_) failover_->WriteTo(&output_);
   JudgeState();
@@ -210,8 +210,8 @@ Output* RawNode::StageLast() {
   LAMPPOST_CHECK(!is_in_group_, "the previous group has ended");
   is_in_group_ = true;
   has_decided_ = false;
-  replica_->ReleaseClock();
-  output_ = replica_->TakeOutput();
+  replicator_->ReleaseClock();
+  output_ = replicator_->TakeOutput();
   output_.messages.clear();
   output_.answers.clear();
   return &output_;
@@ -292,26 +292,26 @@ const char* RawNode::WhyAbortCommand() const {
 // | a quarter of the reserve is spare  | deletions                                         |
 // | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
-  const std::optional<absl::Status> refusal = replica_->WriteRefusal();
+  const std::optional<absl::Status> refusal = replicator_->WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   if (space.are_files_deleted) {
     const bool has_room = space.spare_bytes > space.reserve_bytes;
-    return replica_->RefuseWrites(FilesDeleted(), has_room ? Exempt::kPeers : Exempt::kNothing);
+    return replicator_->RefuseWrites(FilesDeleted(), has_room ? Exempt::kPeers : Exempt::kNothing);
   }
-  replica_->SetFreeDiskBytes(space.free_bytes, space.spare_bytes);
-  replica_->SetDiskShort(space.spare_bytes / 4 < space.reserve_bytes);
+  replicator_->SetFreeDiskBytes(space.free_bytes, space.spare_bytes);
+  replicator_->SetDiskShort(space.spare_bytes / 4 < space.reserve_bytes);
   const bool was_full = std::exchange(is_disk_full_, space.spare_bytes < space.reserve_bytes);
-  if (was_full && !is_disk_full_) replica_->RefuseWrites(std::nullopt);
+  if (was_full && !is_disk_full_) replicator_->RefuseWrites(std::nullopt);
   if (!is_disk_full_) return;
   Exempt exempt = Exempt::kDeletionsAndPeers;
   if (space.spare_bytes < space.reserve_bytes / 4) exempt = Exempt::kDeletions;
   if (space.free_bytes < space.reserve_bytes / 32) exempt = Exempt::kNothing;
-  replica_->RefuseWrites(DiskFull(space), exempt);
+  replicator_->RefuseWrites(DiskFull(space), exempt);
 }
 
 bool RawNode::MaySkipGroup() {
   return std::exchange(has_flushed_, false) && NowMs() < began_ms_ + kShortFlushMs &&
-         replica_->held_replies().empty();
+         replicator_->held_replies().empty();
 }
 
 uint64_t RawNode::NextTimeoutMs() const {
@@ -319,7 +319,7 @@ uint64_t RawNode::NextTimeoutMs() const {
   const uint64_t failover_ms =
       failover_ == nullptr || HasDiskStalled() ? UINT64_MAX : failover_->NextTimeoutMs();
   const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs(host_.now_us());
-  return std::min({replica_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
+  return std::min({replicator_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
 }
 
 bool RawNode::ShouldGatherWrites(size_t unanswered) const {

@@ -1,4 +1,4 @@
-// A whole node without its threads, sockets and clocks. It owns the replica, the fail-over and the pipeline
+// A whole node without its threads, sockets and clocks. It owns the replicator, the fail-over and the pipeline
 // of commits, and decides everything: when a write runs, when output may leave, what a short disk refuses,
 // and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
 //
@@ -42,7 +42,7 @@
 #include "services/kv/core/failover/unconfirmed_keys.h"
 #include "services/kv/core/node/time_share.h"
 #include "services/kv/core/replication/commit_pipeline.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/replication/state_judge.h"
 #include "services/storage/storage.h"
 
@@ -63,9 +63,9 @@ class RawNode {
     uint64_t group_bytes_max = uint64_t{4} << 20;  // A group takes no input once it has written this much.
     // Runs every few milliseconds while a group works, and may call KeepAlive. May be empty.
     std::function<void()> on_progress = nullptr;
-    // For the simulator, as Replica::ObserveMerges and Replica::ObserveUndos. May be empty.
+    // For the simulator, as Replicator::ObserveMerges and Replicator::ObserveUndos. May be empty.
     Table::MergeObserver on_merge = nullptr;
-    Replica::UndoObserver on_undo = nullptr;
+    Replicator::UndoObserver on_undo = nullptr;
   };
 
   struct Write {
@@ -111,8 +111,8 @@ class RawNode {
   };
 
   // The storage must outlive the node. failover: unset if the node has no primary. Errors as for
-  // Replica::Open and Failover::Open.
-  static absl::StatusOr<std::unique_ptr<RawNode>> Open(ReplicaOptions options, Storage* storage,
+  // Replicator::Open and Failover::Open.
+  static absl::StatusOr<std::unique_ptr<RawNode>> Open(ReplicatorOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover = {},
                                                        std::string witness_url = "");
   // Call it before the first group.
@@ -128,7 +128,7 @@ class RawNode {
   void RunWaitingWrites();
   // Lets the fail-over decide, and returns the output, which belongs to the node.
   Output* Stage();
-  // Begins and stages the last group of an orderly shutdown; see Replica::ReleaseClock.
+  // Begins and stages the last group of an orderly shutdown; see Replicator::ReleaseClock.
   Output* StageLast();
   // For UnconfirmedKeys. Call it between Stage and Commit, because reads can see a write once its commit
   // begins.
@@ -143,30 +143,30 @@ class RawNode {
   // REQUIRES: no flush is running.
   absl::Status CommitAndFlush();
   bool IsInGroup() const { return is_in_group_; }
-  bool IsGroupFull() const { return replica_->written_bytes() > full_at_bytes_; }
+  bool IsGroupFull() const { return replicator_->written_bytes() > full_at_bytes_; }
   // Whether the next undoable write would have to wait for a later group.
   bool MustDefer() const;
 
-  // The other inputs of a group. Replica has their contracts.
+  // The other inputs of a group. Replicator has their contracts.
   template <typename Message>
   void Follow(const Message& message) {
-    replica_->Follow(message);
+    replicator_->Follow(message);
   }
-  void LinkUp(PeerIndex peer) { replica_->LinkUp(peer); }
-  void LinkDown(PeerIndex peer, std::string why) { replica_->LinkDown(peer, std::move(why)); }
-  void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer) { replica_->ReceiveAnswer(peer, answer); }
-  void ReceiveReceipt(PeerIndex peer, uint64_t frame) { replica_->ReceiveReceipt(peer, frame); }
+  void LinkUp(PeerIndex peer) { replicator_->LinkUp(peer); }
+  void LinkDown(PeerIndex peer, std::string why) { replicator_->LinkDown(peer, std::move(why)); }
+  void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer) { replicator_->ReceiveAnswer(peer, answer); }
+  void ReceiveReceipt(PeerIndex peer, uint64_t frame) { replicator_->ReceiveReceipt(peer, frame); }
   void Receive(LinkId link, const SyncMessage& message);
-  void NoteFrame(uint64_t frame) { replica_->NoteFrame(frame); }
-  void InboundDown(LinkId link) { replica_->InboundDown(link); }
-  // As Replica::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the commands.
+  void NoteFrame(uint64_t frame) { replicator_->NoteFrame(frame); }
+  void InboundDown(LinkId link) { replicator_->InboundDown(link); }
+  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the commands.
   absl::StatusOr<bool> Rescue(RescuePart part);
-  void Prefetch(absl::Span<const absl::string_view> keys) { replica_->Prefetch(keys); }
-  void ReserveClock(uint64_t counter) { replica_->ReserveClock(counter); }
-  void EndReplicaWaits() { replica_->EndReplicaWaits(); }
-  void SetTracing(bool is_on) { is_on ? replica_->StartTrace() : replica_->StopTrace(); }
+  void Prefetch(absl::Span<const absl::string_view> keys) { replicator_->Prefetch(keys); }
+  void ReserveClock(uint64_t counter) { replicator_->ReserveClock(counter); }
+  void EndReplicaWaits() { replicator_->EndReplicaWaits(); }
+  void SetTracing(bool is_on) { is_on ? replicator_->StartTrace() : replicator_->StopTrace(); }
   // From now on, writes and Syncs fail with this status. REQUIRES: its reason is SHUTTING_DOWN.
-  void RefuseWritesForGood(absl::Status why) { replica_->RefuseWrites(std::move(why)); }
+  void RefuseWritesForGood(absl::Status why) { replicator_->RefuseWrites(std::move(why)); }
 
   // The inputs of the fail-over, within a group or from KeepAlive. Failover has their contracts. REQUIRES:
   // the node belongs to a pair.
@@ -181,7 +181,7 @@ class RawNode {
   // At any time.
   // Thread-safe. It must have observed the counter of a request before Propose, and have followed that of a
   // peer's message before Receive or ReceiveAnswer.
-  LamportClock* clock() const { return replica_->clock(); }
+  LamportClock* clock() const { return replicator_->clock(); }
   void EndFlush(uint64_t commit);
   // Call it every few milliseconds while a group takes long. Returns nothing if the node counts as hanging.
   // Otherwise it first runs `feed`, which passes on the waiting inputs of the fail-over, if it can take them.
@@ -195,7 +195,7 @@ class RawNode {
 
   // Between groups.
   void ReportFreeSpace(const FreeSpace& space);
-  void SetKeyEvents(bool is_on) { replica_->key_changes()->set_has_events(is_on); }  // See KeyChanges.
+  void SetKeyEvents(bool is_on) { replicator_->key_changes()->set_has_events(is_on); }  // See KeyChanges.
   void ReportDamage() { judge_->ReportDamage(); }
   // Whether the host was woken only by the end of a short flush, which needs no group. Any other reason for a
   // group ends the next wait.
@@ -207,7 +207,7 @@ class RawNode {
   bool ShouldGatherWrites(size_t unanswered) const;
 
   // Views for reports.
-  const Replica& replica() const { return *replica_; }
+  const Replicator& replicator() const { return *replicator_; }
   const Failover* failover() const { return failover_.get(); }  // Null in a cluster.
   const CommitPipeline& pipeline() const { return pipeline_; }
   // As of the latest Stage.
@@ -217,9 +217,9 @@ class RawNode {
   const Backlog& backlog() const { return backlog_; }
 
  private:
-  friend class testing::Cluster;  // The unit tests of Replica run in it.
+  friend class testing::Cluster;  // The unit tests of Replicator run in it.
 
-  RawNode(std::unique_ptr<Replica> replica, Storage* storage);
+  RawNode(std::unique_ptr<Replicator> replicator, Storage* storage);
 
   uint64_t NowMs() const { return host_.now_us() / 1000; }
   bool HasUnconfirmed() const { return host_.has_unconfirmed && host_.has_unconfirmed(); }
@@ -231,7 +231,7 @@ class RawNode {
   void AnnounceKeyChanges();
   void JudgeState();
 
-  const std::unique_ptr<Replica> replica_;
+  const std::unique_ptr<Replicator> replicator_;
   Storage* const storage_;
   std::unique_ptr<Failover> failover_;
   CommitPipeline pipeline_;

@@ -14,7 +14,7 @@ namespace {
 class RawNodeTest : public ::testing::Test {
  protected:
   RawNodeTest() {
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.cluster = "test";
     options.boot_id = 1;
@@ -84,9 +84,9 @@ TEST_F(RawNodeTest, LongStepIsAliveAsLongAsItMakesProgress) {
 
 TEST_F(RawNodeTest, FullDiskRejectsWritesUntilItHasRoom) {
   node_->ReportFreeSpace({.free_bytes = 100, .spare_bytes = 50, .reserve_bytes = 64});
-  EXPECT_EQ(ErrorReason(node_->replica().WriteRefusal().value_or(absl::OkStatus())), "DISK_FULL");
+  EXPECT_EQ(ErrorReason(node_->replicator().WriteRefusal().value_or(absl::OkStatus())), "DISK_FULL");
   node_->ReportFreeSpace({.free_bytes = 100, .spare_bytes = 64, .reserve_bytes = 64});
-  EXPECT_FALSE(node_->replica().WriteRefusal());
+  EXPECT_FALSE(node_->replicator().WriteRefusal());
 }
 
 TEST_F(RawNodeTest, NodeWithDeletedFilesAcknowledgesNotEvenADeletion) {

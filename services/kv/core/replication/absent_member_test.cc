@@ -11,13 +11,13 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/tombstones.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
 namespace {
 
-class AbsentMemberTest : public testing::ReplicaTest {
+class AbsentMemberTest : public testing::ReplicatorTest {
  protected:
   using Values = std::map<std::string, std::string>;  // An element goes by "key.name".
   static constexpr testing::NodeIndex kA = 0, kB = 1;
@@ -26,7 +26,7 @@ class AbsentMemberTest : public testing::ReplicaTest {
   static constexpr char kGreeting[] = "greeting";  // A node without any write of its peer counts as new.
 
   explicit AbsentMemberTest(uint64_t tombstone_retention_ms = 0)
-      : ReplicaTest({.chunk_bytes = 300, .tombstone_retention_ms = tombstone_retention_ms}) {
+      : ReplicatorTest({.chunk_bytes = 300, .tombstone_retention_ms = tombstone_retention_ms}) {
     for (const auto node : {kA, kB}) {
       Put(node, kGreeting, "1");
       Settle();
@@ -37,7 +37,7 @@ class AbsentMemberTest : public testing::ReplicaTest {
     Proposal proposal;
     proposal.operations.emplace_back(std::move(key), std::move(action));
     proposal.is_undoable = is_undoable;
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
   }
   void Put(testing::NodeIndex node, std::string key, std::string text, uint64_t ttl_ms = 0) {
@@ -55,15 +55,15 @@ class AbsentMemberTest : public testing::ReplicaTest {
   void Delete(testing::NodeIndex node, std::string key) { Write(node, std::move(key), action::Delete()); }
 
   void SetDiskShort(testing::NodeIndex node, bool is_short = true) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetDiskShort(is_short); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetDiskShort(is_short); });
   }
   void SetDiskFull(testing::NodeIndex node) {
-    cluster_.Run(node, [](Replica* replica) {
-      replica->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kDeletions);
+    cluster_.Run(node, [](Replicator* replicator) {
+      replicator->RefuseWrites(absl::ResourceExhaustedError("the disk is full"), Exempt::kDeletions);
     });
   }
   void SetAuthority(testing::NodeIndex node, Authority authority) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetAuthority(authority); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetAuthority(authority); });
   }
   void Cut() {
     cluster_.Pause(kB);
@@ -82,7 +82,7 @@ class AbsentMemberTest : public testing::ReplicaTest {
                 const std::function<bool(const testing::Packet&)>& is_lost = nullptr) {
     for (int step = 0; step < 10'000 && !condition(); ++step) {
       if (cluster_.wire().empty()) cluster_.Advance(50);
-      for (const auto node : {kA, kB}) cluster_.Run(node, [](Replica*) {});
+      for (const auto node : {kA, kB}) cluster_.Run(node, [](Replicator*) {});
       if (cluster_.wire().empty()) continue;
       const testing::Packet packet = cluster_.wire().front();
       cluster_.wire().pop_front();
@@ -91,9 +91,9 @@ class AbsentMemberTest : public testing::ReplicaTest {
     ASSERT_TRUE(condition());
   }
 
-  bool HasGivenUp(testing::NodeIndex node) const { return cluster_.replica(node).peers()[0].is_given_up(); }
+  bool HasGivenUp(testing::NodeIndex node) const { return cluster_.replicator(node).peers()[0].is_given_up(); }
   uint64_t TombstonesAt(testing::NodeIndex node) const {
-    return cluster_.replica(node).data_state().tombstones;
+    return cluster_.replicator(node).data_state().tombstones;
   }
   // Includes expired values and dead elements, as long as they take room.
   Values StoredAt(testing::NodeIndex node) const {
@@ -122,11 +122,11 @@ class AbsentMemberTest : public testing::ReplicaTest {
     Mend();
     Pass(20'000);
     for (const auto node : {kA, kB}) {
-      const Replica& replica = cluster_.replica(node);
-      EXPECT_TRUE(replica.Converged());
-      EXPECT_EQ(replica.readiness(), Readiness::kReady);
+      const Replicator& replicator = cluster_.replicator(node);
+      EXPECT_TRUE(replicator.Converged());
+      EXPECT_EQ(replicator.readiness(), Readiness::kReady);
       EXPECT_FALSE(HasGivenUp(node));
-      EXPECT_EQ(replica.peers()[0].link().repair().repaired_buckets(), 0);
+      EXPECT_EQ(replicator.peers()[0].link().repair().repaired_buckets(), 0);
       EXPECT_EQ(testing::Audit(cluster_.disk(node)), "");
     }
     EXPECT_EQ(StoredAt(kA), StoredAt(kB));
@@ -150,7 +150,7 @@ TEST_F(AbsentMemberTest, WaitsUntilTheDiskIsShortAndThenUntilTheMemberReturns) {
   Settle();
   EXPECT_EQ(StoredAt(kA), Values());
   EXPECT_EQ(TombstonesAt(kA), 0u);
-  EXPECT_TRUE(cluster_.replica(kA).members().StabilityBlockers().empty());
+  EXPECT_TRUE(cluster_.replicator(kA).members().StabilityBlockers().empty());
   SetDiskShort(kA, false);
   Settle();
   EXPECT_TRUE(HasGivenUp(kA));
@@ -185,13 +185,13 @@ TEST_F(AbsentMemberTest, TheSoleAuthorityRemovesTheValuesOfAllNodesAtOnceButKeep
   SetAuthority(kA, Authority::kSole);
   Write(kA, "counter", action::Increment{1});
   recorder_.key_events.clear();
-  cluster_.Run(kA, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
   Settle();
   EXPECT_EQ(StoredAt(kA), Values());
   EXPECT_EQ(recorder_.key_events, (testing::Recorder::KeyEvents{{"counter", KeyEvent::Kind::kExpired}}));
   EXPECT_EQ(TombstonesAt(kA), 1u);
   EXPECT_EQ(Rejoin(), Values());
-  EXPECT_EQ(cluster_.replica(kA).peers()[0].link().full_syncs_sent(), 0u);
+  EXPECT_EQ(cluster_.replicator(kA).peers()[0].link().full_syncs_sent(), 0u);
 }
 
 // B has become the primary without the removal, and its wall clock is behind.
@@ -202,17 +202,17 @@ TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeARedisWrite) {
   Cut();
   cluster_.SetWallOffset(kB, -5000);
   SetAuthority(kA, Authority::kSole);
-  cluster_.Run(kA, [](Replica* replica) {
-    replica->SetExpiryDuty(ExpiryDuty::kAll);
-    replica->LogUndoableWrites(true);
+  cluster_.Run(kA, [](Replicator* replicator) {
+    replicator->SetExpiryDuty(ExpiryDuty::kAll);
+    replicator->LogUndoableWrites(true);
   });
   Settle();
   ASSERT_EQ(TombstonesAt(kA), 1u);
   Expire(kB, "cart", kHourMs);
-  cluster_.Run(kA, [](Replica* replica) {
-    replica->SetAuthority(Authority::kNone);
-    replica->SetExpiryDuty(ExpiryDuty::kNone);
-    EXPECT_EQ(replica->Undo(/*kept_counter=*/0).value(), 1u);
+  cluster_.Run(kA, [](Replicator* replicator) {
+    replicator->SetAuthority(Authority::kNone);
+    replicator->SetExpiryDuty(ExpiryDuty::kNone);
+    EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u);
   });
   EXPECT_EQ(Rejoin(), (Values{{"cart.tea", "1"}}));
 }
@@ -221,12 +221,12 @@ TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten)
   Put(kB, "job", "1");
   Settle();
   Cut();
-  cluster_.Run(kB, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
   Write(kB, "job", testing::PutText("2"), /*is_undoable=*/true);
   SetDiskShort(kA);
   Delete(kA, "job");
   Pass(kGiveUpMs);
-  cluster_.Run(kB, [](Replica* replica) { EXPECT_EQ(replica->Undo(/*kept_counter=*/0).value(), 1u); });
+  cluster_.Run(kB, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u); });
   EXPECT_EQ(Rejoin(), Values());
   EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
 }
@@ -268,9 +268,9 @@ TEST_P(ReturnTest, TheWritesOfTheMemberSurviveOrAreInTheLedgerAndNothingElseRetu
   }
   Settle();
 
-  const VersionVector writes = cluster_.replica(kA).version_vector();
+  const VersionVector writes = cluster_.replicator(kA).version_vector();
   Mend();
-  RunUntil([&] { return writes.IsCoveredBy(cluster_.replica(kB).version_vector()); },
+  RunUntil([&] { return writes.IsCoveredBy(cluster_.replicator(kB).version_vector()); },
            [](const testing::Packet& packet) {
              return packet.to == kA && !packet.IsAnswer() && !std::get<SyncMessage>(packet.body).IsGreeting();
            });
@@ -296,7 +296,7 @@ class MutualAbsenceTest : public AbsentMemberTest {
     Pass(kGiveUpMs);
   }
 
-  bool IsFilling(testing::NodeIndex node) const { return cluster_.replica(node).IsFilling(); }
+  bool IsFilling(testing::NodeIndex node) const { return cluster_.replicator(node).IsFilling(); }
 };
 
 TEST_F(MutualAbsenceTest, OneNodeAlwaysServesAlthoughCutsInterruptBothFullSyncs) {
@@ -357,11 +357,11 @@ TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   Mend();
   Pass(20'000);
   EXPECT_EQ(StoredAt(kB), (Values{{"other", "1"}}));
-  EXPECT_EQ(cluster_.replica(kB).readiness(), Readiness::kFilling);
+  EXPECT_EQ(cluster_.replicator(kB).readiness(), Readiness::kFilling);
   Delete(kA, "other");
   Pass(30'000);
   EXPECT_EQ(StoredAt(kB), Values()) << "later deletions arrive, too";
-  cluster_.Run(kB, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   EXPECT_EQ(Rejoin().size(), 20u);
 }
 
@@ -375,11 +375,11 @@ TEST_F(AbsentMemberTest, AMemberThatGetsRoomWhileItPrunesDoesNotCoverTheSkippedV
   Pass(kGiveUpMs);
   SetDiskFull(kB);
   Mend();
-  RunUntil([&] { return cluster_.replica(kB).IsFilling(); });
-  cluster_.Run(kB, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  RunUntil([&] { return cluster_.replicator(kB).IsFilling(); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   // These writes overflow the backlog, so a catch-up follows the last chunk at once.
   for (int i = 0; i < 200; ++i) Put(kA, "later", std::string(100'000, 'a' + i % 2));
-  RunUntil([&] { return !cluster_.replica(kB).IsFilling(); });
+  RunUntil([&] { return !cluster_.replicator(kB).IsFilling(); });
   EXPECT_EQ(StoredAt(kB).count("new0"), 1u);
 }
 
@@ -427,12 +427,12 @@ TEST_F(RetainedTombstoneTest, AHashIsNotRemovedAsEmptyWhileItsFieldsAreOnTheirWa
 
 TEST_F(RetainedTombstoneTest, TombstonesThatCrowdOutTheKeysGoAfterSeconds) {
   constexpr uint64_t kKept = TombstoneCollector::kCrowdingTombstonesMin;
-  cluster_.Run(kA, [](Replica* replica) {
+  cluster_.Run(kA, [](Replicator* replicator) {
     for (uint64_t i = 0; i < kKept + 1000; i += 100) {
       Proposal proposal;
       for (uint64_t key = i; key < i + 100; ++key)
         proposal.operations.emplace_back(absl::StrCat(key), action::Delete());
-      replica->Propose(std::move(proposal));
+      replicator->Propose(std::move(proposal));
     }
   });
   Settle();

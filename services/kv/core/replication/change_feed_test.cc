@@ -30,11 +30,11 @@ KeyedVersion Write(const std::string& key, uint64_t counter, const Origin& origi
   return write;
 }
 
-// A replica from the perspective of a change feed. Its store may contain writes that its version vector does
+// A replicator from the perspective of a change feed. Its store may contain writes that its version vector does
 // not cover yet.
-class WatchedReplica {
+class WatchedReplicator {
  public:
-  explicit WatchedReplica(uint64_t log_bytes_max = testing::kLargeLogBytes) : store_(log_bytes_max) {}
+  explicit WatchedReplicator(uint64_t log_bytes_max = testing::kLargeLogBytes) : store_(log_bytes_max) {}
 
   void Apply(const KeyedVersion& write) {
     store_.Stage(write.key, write.version);
@@ -63,8 +63,8 @@ class WatchedReplica {
 };
 
 // Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
-std::string Round(ChangeFeed* feed, const WatchedReplica& replica) {
-  const absl::Status begun = feed->Begin(replica.Snapshot(), replica.version_vector, replica.gc_watermark);
+std::string Round(ChangeFeed* feed, const WatchedReplicator& replicator) {
+  const absl::Status begun = feed->Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark);
   if (!begun.ok()) return ErrorReason(begun);
   std::string text;
   while (feed->IsInRound()) {
@@ -79,122 +79,122 @@ std::string Round(ChangeFeed* feed, const WatchedReplica& replica) {
 }
 
 TEST(ChangeFeed, ReportsEachNewVersionOnce) {
-  WatchedReplica replica;
+  WatchedReplicator replicator;
   ChangeFeed feed({}, {}, {}, {});
-  EXPECT_FALSE(feed.IsBehind(replica.version_vector));
-  replica.ApplyAndCover(Write("a", 1, kA));
-  replica.ApplyAndCover(Write("b", 2, kB));
-  EXPECT_TRUE(feed.IsBehind(replica.version_vector));
-  EXPECT_EQ(Round(&feed, replica), "a1A b2B");
-  EXPECT_EQ(feed.reached(), replica.version_vector);
-  EXPECT_EQ(Round(&feed, replica), "");
-  replica.ApplyAndCover(Write("a", 3, kA, true));
-  EXPECT_EQ(Round(&feed, replica), "a3A-");
+  EXPECT_FALSE(feed.IsBehind(replicator.version_vector));
+  replicator.ApplyAndCover(Write("a", 1, kA));
+  replicator.ApplyAndCover(Write("b", 2, kB));
+  EXPECT_TRUE(feed.IsBehind(replicator.version_vector));
+  EXPECT_EQ(Round(&feed, replicator), "a1A b2B");
+  EXPECT_EQ(feed.reached(), replicator.version_vector);
+  EXPECT_EQ(Round(&feed, replicator), "");
+  replicator.ApplyAndCover(Write("a", 3, kA, true));
+  EXPECT_EQ(Round(&feed, replicator), "a3A-");
 }
 
 TEST(ChangeFeed, IsConsistentOnlyOnceItHasReportedItsNewestSnapshot) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("first", 1, kA));
-  for (const char* key : {"cert", "key"}) replica.ApplyAndCover(Write(key, 2, kA));
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("first", 1, kA));
+  for (const char* key : {"cert", "key"}) replicator.ApplyAndCover(Write(key, 2, kA));
   ChangeFeed feed({}, {}, {}, {}, {.events_max = 1});
-  EXPECT_FALSE(feed.IsConsistent(replica.version_vector));
-  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector));
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
   while (feed.Next().value().empty()) continue;
-  EXPECT_FALSE(feed.IsConsistent(replica.version_vector));
+  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector));
 
   feed.Suspend();
-  replica.ApplyAndCover(Write("key", 3, kA));
-  EXPECT_EQ(Round(&feed, replica), "cert2A");
-  EXPECT_FALSE(feed.IsConsistent(replica.version_vector)) << "the round has ended with half of a batch";
-  EXPECT_EQ(Round(&feed, replica), "key3A");
-  replica.ApplyAndCover(Write("later", 4, kA));
-  EXPECT_TRUE(feed.IsConsistent(replica.version_vector)) << "a busy store must not prevent the mark";
+  replicator.ApplyAndCover(Write("key", 3, kA));
+  EXPECT_EQ(Round(&feed, replicator), "cert2A");
+  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector)) << "the round has ended with half of a batch";
+  EXPECT_EQ(Round(&feed, replicator), "key3A");
+  replicator.ApplyAndCover(Write("later", 4, kA));
+  EXPECT_TRUE(feed.IsConsistent(replicator.version_vector)) << "a busy store must not prevent the mark";
 }
 
 TEST(ChangeFeed, ContinuesFromAGivenSession) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("a", 1, kA));
-  replica.ApplyAndCover(Write("b", 2, kA));
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 1, kA));
+  replicator.ApplyAndCover(Write("b", 2, kA));
   ChangeFeed feed({}, {{kA, 1}}, {}, {});
-  EXPECT_EQ(Round(&feed, replica), "b2A");
+  EXPECT_EQ(Round(&feed, replicator), "b2A");
 }
 
 TEST(ChangeFeed, ReportsOnlyKeysInItsScope) {
-  WatchedReplica replica;
+  WatchedReplicator replicator;
   for (const char* key : {"a", "ab", "abc", "b"}) {
-    replica.ApplyAndCover(Write(key, replica.version_vector.At(kA) + 1, kA));
+    replicator.ApplyAndCover(Write(key, replicator.version_vector.At(kA) + 1, kA));
   }
-  replica.ApplyAndCover(Write(std::string("\0member", 7), 5, kA));
+  replicator.ApplyAndCover(Write(std::string("\0member", 7), 5, kA));
   ChangeFeed prefix({"ab", std::nullopt}, {}, {}, {});
-  EXPECT_EQ(Round(&prefix, replica), "ab2A abc3A");
+  EXPECT_EQ(Round(&prefix, replicator), "ab2A abc3A");
   ChangeFeed one({"", "ab"}, {}, {}, {});
-  EXPECT_EQ(Round(&one, replica), "ab2A");
+  EXPECT_EQ(Round(&one, replicator), "ab2A");
   ChangeFeed all({}, {}, {}, {});
-  EXPECT_EQ(Round(&all, replica), "a1A ab2A abc3A b4A");
+  EXPECT_EQ(Round(&all, replicator), "a1A ab2A abc3A b4A");
 }
 
 TEST(ChangeFeed, ReportsAVersionOnceTheVersionVectorCoversIt) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("a", 1, kA));
-  replica.Apply(Write("b", 7, kB));
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 1, kA));
+  replicator.Apply(Write("b", 7, kB));
   ChangeFeed feed({}, {}, {}, {});
-  EXPECT_EQ(Round(&feed, replica), "a1A");
-  replica.version_vector.Raise(kB, 7);
-  EXPECT_EQ(Round(&feed, replica), "b7B");
+  EXPECT_EQ(Round(&feed, replicator), "a1A");
+  replicator.version_vector.Raise(kB, 7);
+  EXPECT_EQ(Round(&feed, replicator), "b7B");
 }
 
 TEST(ChangeFeed, ContinuesASuspendedRound) {
-  WatchedReplica replica;
-  for (uint64_t i = 1; i <= 6; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
+  WatchedReplicator replicator;
+  for (uint64_t i = 1; i <= 6; ++i) replicator.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
   ChangeFeedOptions options;
   options.events_max = 2;
   ChangeFeed feed({}, {}, {}, {}, options);
-  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
   ASSERT_EQ(feed.Next()->size(), 2u);
   EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
   feed.Suspend();
   EXPECT_FALSE(feed.IsInRound());
-  replica.ApplyAndCover(Write("k4", 7, kA));
-  EXPECT_EQ(Round(&feed, replica), "k33A k55A k66A");
-  EXPECT_EQ(Round(&feed, replica), "k47A");
+  replicator.ApplyAndCover(Write("k4", 7, kA));
+  EXPECT_EQ(Round(&feed, replicator), "k33A k55A k66A");
+  EXPECT_EQ(Round(&feed, replicator), "k47A");
 }
 
 // The round is suspended before, during and after its search of the log.
 TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
   for (int steps = 0; steps <= 5; ++steps) {
-    WatchedReplica replica(/*log_bytes_max=*/1000);
-    for (uint64_t i = 1; i <= 9; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", 10 - i), i, kA));
-    ASSERT_TRUE(replica.log_start().empty());
+    WatchedReplicator replicator(/*log_bytes_max=*/1000);
+    for (uint64_t i = 1; i <= 9; ++i) replicator.ApplyAndCover(Write(absl::StrCat("k", 10 - i), i, kA));
+    ASSERT_TRUE(replicator.log_start().empty());
     ChangeFeedOptions options;
     options.visits_max = 3;
     options.events_max = 2;
     ChangeFeed feed({"k", std::nullopt}, {}, {}, {}, options);
-    ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+    ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
     std::string events;
     for (int step = 0; step < steps; ++step) {
       const std::vector<KeyedVersion> chunk = feed.Next().value();
       for (const auto& [key, version] : chunk) absl::StrAppend(&events, key, version.timestamp.counter, "A ");
     }
     feed.Suspend();
-    replica.ApplyAndCover(Write("k2", 10, kB));
-    for (uint64_t i = 11; i <= 50; ++i) replica.ApplyAndCover(Write("other", i, kB));
-    ASSERT_EQ(replica.log_start().At(kA), 9u);
-    EXPECT_EQ(events + Round(&feed, replica), "k91A k82A k73A k64A k55A k46A k37A k19A") << steps;
-    EXPECT_EQ(Round(&feed, replica), "k210B") << steps;
+    replicator.ApplyAndCover(Write("k2", 10, kB));
+    for (uint64_t i = 11; i <= 50; ++i) replicator.ApplyAndCover(Write("other", i, kB));
+    ASSERT_EQ(replicator.log_start().At(kA), 9u);
+    EXPECT_EQ(events + Round(&feed, replicator), "k91A k82A k73A k64A k55A k46A k37A k19A") << steps;
+    EXPECT_EQ(Round(&feed, replicator), "k210B") << steps;
   }
 }
 
 // Only one node may know a counter at which nothing was written. Another node might never reach a session
 // with such a counter.
 TEST(ChangeFeed, SessionContainsOnlyCountersOfWrites) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("a", 2, kA));
-  replica.ApplyAndCover(Write("b", 5, kB));
-  replica.ApplyAndCover(Write("c", 9, kA));
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 2, kA));
+  replicator.ApplyAndCover(Write("b", 5, kB));
+  replicator.ApplyAndCover(Write("c", 9, kA));
   ChangeFeedOptions options;
   options.events_max = 1;
   ChangeFeed feed({}, {}, {}, {}, options);
-  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
   ASSERT_TRUE(feed.Next().ok());
   EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
   ASSERT_TRUE(feed.Next().ok());
@@ -202,44 +202,44 @@ TEST(ChangeFeed, SessionContainsOnlyCountersOfWrites) {
 }
 
 TEST(ChangeFeed, FailsIfAnUnreportedTombstoneWasCollected) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("a", 5, kA));
-  replica.gc_watermark = {{kA, 3}};
-  ChangeFeed before({}, {{kA, 2}}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(before.CheckGcWatermark(replica.gc_watermark).code(), absl::StatusCode::kOutOfRange);
-  EXPECT_EQ(Round(&before, replica), "WATCH_TOO_OLD");
-  ChangeFeed of_another_incarnation({}, {{kB, 9}}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(Round(&of_another_incarnation, replica), "WATCH_TOO_OLD");
-  ChangeFeed level({}, {{kA, 3}}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(Round(&level, replica), "a5A");
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 5, kA));
+  replicator.gc_watermark = {{kA, 3}};
+  ChangeFeed before({}, {{kA, 2}}, replicator.version_vector, replicator.gc_watermark);
+  EXPECT_EQ(before.CheckGcWatermark(replicator.gc_watermark).code(), absl::StatusCode::kOutOfRange);
+  EXPECT_EQ(Round(&before, replicator), "WATCH_TOO_OLD");
+  ChangeFeed of_another_incarnation({}, {{kB, 9}}, replicator.version_vector, replicator.gc_watermark);
+  EXPECT_EQ(Round(&of_another_incarnation, replicator), "WATCH_TOO_OLD");
+  ChangeFeed level({}, {{kA, 3}}, replicator.version_vector, replicator.gc_watermark);
+  EXPECT_EQ(Round(&level, replicator), "a5A");
 }
 
 // A watch from the beginning is not affected by tombstones that were collected before it, only by later ones.
 TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
-  WatchedReplica replica;
-  for (uint64_t i = 1; i <= 6; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
-  replica.gc_watermark = {{kA, 4}};
+  WatchedReplicator replicator;
+  for (uint64_t i = 1; i <= 6; ++i) replicator.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
+  replicator.gc_watermark = {{kA, 4}};
   ChangeFeedOptions options;
   options.events_max = 2;
-  ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark, options);
-  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, replica.gc_watermark).ok());
+  ChangeFeed feed({}, {}, replicator.version_vector, replicator.gc_watermark, options);
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark).ok());
   ASSERT_TRUE(feed.Next().ok());
   feed.Suspend();
-  EXPECT_TRUE(feed.CheckGcWatermark(replica.gc_watermark).ok());
-  replica.gc_watermark.Raise(kA, 5);
-  EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replica.gc_watermark)), "WATCH_TOO_OLD");
+  EXPECT_TRUE(feed.CheckGcWatermark(replicator.gc_watermark).ok());
+  replicator.gc_watermark.Raise(kA, 5);
+  EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replicator.gc_watermark)), "WATCH_TOO_OLD");
 }
 
 // The node may hold keys that are deleted elsewhere, and drop them later without an event.
 TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsFilling) {
-  WatchedReplica replica;
-  replica.ApplyAndCover(Write("a", 2, kA));
-  replica.gc_watermark = {{kA, 2}, {kB, 4}};
-  ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(Round(&feed, replica), "FILLING");
-  replica.version_vector.Raise(kB, 4);
-  ChangeFeed later({}, {}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(Round(&later, replica), "a2A");
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 2, kA));
+  replicator.gc_watermark = {{kA, 2}, {kB, 4}};
+  ChangeFeed feed({}, {}, replicator.version_vector, replicator.gc_watermark);
+  EXPECT_EQ(Round(&feed, replicator), "FILLING");
+  replicator.version_vector.Raise(kB, 4);
+  ChangeFeed later({}, {}, replicator.version_vector, replicator.gc_watermark);
+  EXPECT_EQ(Round(&later, replicator), "a2A");
 }
 
 TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
@@ -253,8 +253,8 @@ TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
   EXPECT_FALSE(feed.IsInRound());
 }
 
-// Delivers the writes of three origins to several replicas in random order. A replica's version vector only
-// covers writes that have arrived without a gap. One watcher moves from replica to replica, even in the
+// Delivers the writes of three origins to several replicators in random order. A replicator's version vector only
+// covers writes that have arrived without a gap. One watcher moves from replicator to replicator, even in the
 // middle of a round.
 class MovingWatcher {
  public:
@@ -337,9 +337,9 @@ class MovingWatcher {
   }
 
   void ReadEvents() {
-    const WatchedReplica& replica = replicas_[at_];
+    const WatchedReplicator& replicator = replicas_[at_];
     if (!feed_->IsInRound()) {
-      ASSERT_TRUE(feed_->Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+      ASSERT_TRUE(feed_->Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
     }
     const auto events = feed_->Next();
     ASSERT_TRUE(events.ok()) << events.status();
@@ -358,8 +358,8 @@ class MovingWatcher {
   }
 
   std::mt19937_64 random_;
-  WatchedReplica replicas_[kReplicas] = {WatchedReplica(), WatchedReplica(/*log_bytes_max=*/3000),
-                                         WatchedReplica(/*log_bytes_max=*/0)};
+  WatchedReplicator replicas_[kReplicas] = {WatchedReplicator(), WatchedReplicator(/*log_bytes_max=*/3000),
+                                         WatchedReplicator(/*log_bytes_max=*/0)};
   std::vector<KeyedVersion> pending_[kReplicas];
   std::map<std::string, uint64_t> counters_;
   size_t at_ = 0;

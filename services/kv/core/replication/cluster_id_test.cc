@@ -8,7 +8,7 @@
 #include "absl/strings/match.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv::testing {
 namespace {
@@ -19,8 +19,8 @@ class Site {
   Site(std::vector<NodeSpec> specs, uint64_t seed) : cluster_(std::move(specs), {.seed = seed}, &recorder_) {}
 
   Cluster* operator->() { return &cluster_; }
-  ClusterId IdOf(NodeIndex node) const { return cluster_.replica(node).cluster_id(); }
-  size_t KeysOf(NodeIndex node) const { return cluster_.replica(node).data_state().keys; }
+  ClusterId IdOf(NodeIndex node) const { return cluster_.replicator(node).cluster_id(); }
+  size_t KeysOf(NodeIndex node) const { return cluster_.replicator(node).data_state().keys; }
 
   void Start(const std::vector<NodeIndex>& nodes) {
     for (const NodeIndex node : nodes) ASSERT_TRUE(cluster_.Start(node).ok());
@@ -42,7 +42,7 @@ class Site {
     Proposal proposal;
     proposal.operations.emplace_back(key, action::Put{{Value::Kind::kText, "value"}});
     recorder_.last_reply = absl::UnknownError("no reply");
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     return recorder_.last_reply.ok();
   }
 
@@ -133,7 +133,7 @@ TEST_F(ForeignStoreTest, MergesNothingAndDoesNotStopTheMember) {
   EXPECT_EQ(production_.KeysOf(1), 2u);
   EXPECT_TRUE(production_.Put(0, "more"));
   EXPECT_TRUE(
-      absl::StrContains(production_->replica(0).peers()[0].link().detail(), production_.IdOf(1).ToHex()));
+      absl::StrContains(production_->replicator(0).peers()[0].link().detail(), production_.IdOf(1).ToHex()));
 
   production_->Stop(0);
   production_.Start({0});
@@ -145,7 +145,7 @@ TEST_F(ForeignStoreTest, MergesNothingAndDoesNotStopTheMember) {
 
 TEST_F(ForeignStoreTest, ServesNobodyAmongHostsThatItHasNeverMet) {
   MisplaceDisk("s");
-  EXPECT_EQ(production_->replica(1).readiness(), Readiness::kNotAMember);
+  EXPECT_EQ(production_->replicator(1).readiness(), Readiness::kNotAMember);
   EXPECT_FALSE(production_.Put(1, "lost"));
   EXPECT_TRUE(production_.Put(0, "more"));
 
@@ -184,7 +184,7 @@ TEST(ClusterIdTest, ForeignNodeAtTheAddressOfAnAddedMemberStopsNothing) {
   Site site(specs, /*seed=*/1);
   Site staging(PairAt("s"), /*seed=*/2);
   for (Site* const each : {&site, &staging}) each->Start({0, 1});
-  site->Run(0, [](Replica* a) { a->Propose(a->members().PlanAddition("B", "pb").value()); });
+  site->Run(0, [](Replicator* a) { a->Propose(a->members().PlanAddition("B", "pb").value()); });
   site.Settle();
   ASSERT_TRUE(site.IdOf(0).is_final);
   site->Stop(0);
@@ -206,7 +206,7 @@ TEST(ClusterIdTest, ForeignNodeWithAProvisionalIdMakesNoDuplicate) {
     answer.cluster_id = {.value = 7};
     answer.boot_id = 7;
     answer.refusal = Refusal::kDuplicateNodeId;
-    site->Run(0, [&](Replica* a) { a->ReceiveAnswer(0, answer); });
+    site->Run(0, [&](Replicator* a) { a->ReceiveAnswer(0, answer); });
   }
   EXPECT_TRUE(site.Put(0, "served"));
 }

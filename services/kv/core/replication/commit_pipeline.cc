@@ -18,12 +18,12 @@ constexpr uint64_t kUnflushedBytesMax = uint64_t{8} << 20;
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
   const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || urgent_ > flushed_;
-  if (output->batch.bytes() < replica_->options().window_bytes || waits_for_flush ||
-      !output->trace.points.empty() || !replica_->CanCommit())
+  if (output->batch.bytes() < replicator_->options().window_bytes || waits_for_flush ||
+      !output->trace.points.empty() || !replicator_->CanCommit())
     return early;
   for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
     const bool is_first = outgoing.peer < peers_.size() && peers_[outgoing.peer].messages.empty();
-    const bool is_in_sync = replica_->peers()[outgoing.peer].follower_state() == FollowerState::kInSync;
+    const bool is_in_sync = replicator_->peers()[outgoing.peer].follower_state() == FollowerState::kInSync;
     (is_first && is_in_sync ? early : output->messages).push_back(std::move(outgoing));
   }
   if (!early.empty()) storage_->UnmarkLatest();
@@ -31,7 +31,7 @@ std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
 }
 
 absl::Status CommitPipeline::Commit(Output* output, const std::function<void()>& on_written) {
-  const absl::Status status = replica_->Commit(&output->batch, storage_);
+  const absl::Status status = replicator_->Commit(&output->batch, storage_);
   if (on_written) on_written();
   if (!status.ok()) return status;
   if (!output->batch.empty()) ++committed_;
@@ -48,7 +48,7 @@ void CommitPipeline::RaiseRequirements(const Output& output) {
   } else if (IsSync() && !output.batch.empty() && output.urgency != Urgency::kCleanUp) {
     awaited_by_primary_ = awaited_ = committed_;
   }
-  if (output.counter_max <= replica_->clock()->limit()) return;
+  if (output.counter_max <= replicator_->clock()->limit()) return;
   for (const auto& [commit, limit] : clock_limits_) {
     awaited_ = std::max(awaited_, commit);
     if (output.counter_max <= limit) break;
@@ -56,7 +56,7 @@ void CommitPipeline::RaiseRequirements(const Output& output) {
 }
 
 void CommitPipeline::Hold(Output* output) {
-  const std::vector<Peer>& peers = replica_->peers();
+  const std::vector<Peer>& peers = replicator_->peers();
   peers_.resize(peers.size());
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const uint64_t connection = peers[i].link().connections();
@@ -67,7 +67,7 @@ void CommitPipeline::Hold(Output* output) {
     PeerQueue& queue = peers_[outgoing.peer];
     queue.messages.push_back({is_in_sync ? urgent_ : awaited_, std::move(outgoing)});
   }
-  const std::optional<Origin>& primary = replica_->whole_origin();
+  const std::optional<Origin>& primary = replicator_->whole_origin();
   for (OutgoingAnswer& outgoing : std::exchange(output->answers, {})) {
     const bool is_to_primary = primary && primary->node_id == outgoing.to;
     answers_.push_back({is_to_primary ? awaited_by_primary_ : awaited_, std::move(outgoing)});
@@ -84,8 +84,8 @@ std::optional<uint64_t> CommitPipeline::BeginFlush(uint64_t now_ms) {
   const bool is_due = wanted > LatestFlushBegun() || NextTimeoutMs(now_ms) == 0;
   if (!is_due || flushes_.size() == kFlushesMax) return std::nullopt;
   if (flushes_.empty()) progress_ms_ = now_ms;
-  flush_due_ms_ = now_ms + replica_->options().flush_interval_ms;
-  flushes_.push_back({committed_, committed_bytes_, replica_->version_vector()});
+  flush_due_ms_ = now_ms + replicator_->options().flush_interval_ms;
+  flushes_.push_back({committed_, committed_bytes_, replicator_->version_vector()});
   return committed_;
 }
 
@@ -98,10 +98,10 @@ void CommitPipeline::EndFlush(uint64_t commit, uint64_t now_ms) {
     flushed_ = flushes_.front().commit;
     flushed_bytes_ = flushes_.front().committed_bytes;
     progress_ms_ = now_ms;
-    replica_->Flushed(flushes_.front().version_vector);
+    replicator_->Flushed(flushes_.front().version_vector);
   }
   for (; !clock_limits_.empty() && clock_limits_.front().commit <= flushed_; clock_limits_.pop_front())
-    replica_->clock()->Reserve(clock_limits_.front().item);
+    replicator_->clock()->Reserve(clock_limits_.front().item);
 }
 
 template <typename Item>

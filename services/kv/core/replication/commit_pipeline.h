@@ -1,4 +1,4 @@
-// Commits the groups of a replica without waiting for the disk, and holds their output until it may leave.
+// Commits the groups of a replicator without waiting for the disk, and holds their output until it may leave.
 //
 // A commit only writes to the page cache. A *flush* is an fsync that another thread runs during the next
 // groups. The durability decides only which flush an output waits for:
@@ -9,7 +9,7 @@
 // | the reply to an undoable write        | see UnconfirmedKeys  | no, because it shows no counter     |
 // | all other Syncs, answers and replies  | with kSync           | yes                                 |
 //
-// With the first row, a primary and its replicas flush at the same time (D. Ongaro, "Consensus: Bridging
+// With the first row, a primary and its replica flush at the same time (D. Ongaro, "Consensus: Bridging
 // Theory and Practice", 2014, section 10.2.1). After a power failure, a replica can therefore have writes and
 // counters that their origin has lost. The origin then starts a new incarnation, and so repeats no timestamp.
 //
@@ -21,7 +21,7 @@
 // with Urgency::kCleanUp. The Syncs for a peer, the answers and the replies each keep their order.
 //
 // Pure; not thread-safe. Only EndFlush and the const functions may run within a group. Times are those of
-// Replica::Begin.
+// Replicator::Begin.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_COMMIT_PIPELINE_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_COMMIT_PIPELINE_H_
 
@@ -33,7 +33,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -52,13 +52,13 @@ class CommitPipeline {
     std::vector<Reply> replies;
   };
 
-  // storage: the one that the replica was opened on. Both must outlive this object.
-  CommitPipeline(Replica* replica, Storage* storage) : replica_(replica), storage_(storage) {}
+  // storage: the one that the replicator was opened on. Both must outlive this object.
+  CommitPipeline(Replicator* replicator, Storage* storage) : replicator_(replicator), storage_(storage) {}
 
   // Takes the Syncs that may leave before the commit. REQUIRES: Commit follows.
   std::vector<OutgoingMessage> TakeEarlySyncs(Output* output);
   // Commits the batch. Takes the messages, the answers, and the replies except those to undoable writes.
-  // Errors as for Replica::Commit. REQUIRES: !IsBlocked().
+  // Errors as for Replicator::Commit. REQUIRES: !IsBlocked().
   // The pipeline does not change before on_written, so another thread may use it as within a group until
   // then.
   absl::Status Commit(Output* output, const std::function<void()>& on_written = nullptr);
@@ -102,14 +102,14 @@ class CommitPipeline {
     bool has_ended = false;
   };
 
-  bool IsSync() const { return replica_->options().durability == Durability::kSync; }
+  bool IsSync() const { return replicator_->options().durability == Durability::kSync; }
   uint64_t LatestFlushBegun() const { return flushes_.empty() ? flushed_ : flushes_.back().commit; }
   void RaiseRequirements(const Output& output);
   void Hold(Output* output);
   template <typename Item>
   void TakeFlushed(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const;
 
-  Replica* const replica_;
+  Replicator* const replicator_;
   Storage* const storage_;
   // Numbers of commits. Each is at most the next one.
   uint64_t urgent_ = 0;              // The latest one with Urgency::kMustBeStable.

@@ -35,21 +35,21 @@ class PipelineTest : public ::testing::Test {
   };
 
   void Open(Durability durability) {
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.peer_addresses = {"b", "c"};
     options.incarnation_wait_ms = 0;
     options.durability = durability;
-    replica_ = Replica::Open(options, &storage_).value();
-    pipeline_.emplace(replica_.get(), &storage_);
-    replica_->SetFollowerState(kInSyncPeer, FollowerState::kInSync);
-    replica_->RequireWholeEvents(Origin{"primary", 1});
+    replicator_ = Replicator::Open(options, &storage_).value();
+    pipeline_.emplace(replicator_.get(), &storage_);
+    replicator_->SetFollowerState(kInSyncPeer, FollowerState::kInSync);
+    replicator_->RequireWholeEvents(Origin{"primary", 1});
   }
 
   // Also runs the groups that reserve the first counters and decide the incarnation.
   void Start(Durability durability) {
     Open(durability);
-    while (!replica_->IsIncarnationDecided()) {
+    while (!replicator_->IsIncarnationDecided()) {
       RunGroup([] {});
       Flush();
     }
@@ -57,9 +57,9 @@ class PipelineTest : public ::testing::Test {
   }
 
   Output OutputOf(absl::FunctionRef<void()> inputs) {
-    replica_->Begin(now_ms_, 0);
+    replicator_->Begin(now_ms_, 0);
     inputs();
-    Output output = replica_->TakeOutput();
+    Output output = replicator_->TakeOutput();
     output.messages = {{kInSyncPeer, {}}, {kOtherPeer, {}}};
     output.answers = {{1, {}, "primary"}, {2, {}, "other"}};
     if (output.replies.empty()) output.replies.push_back({0, WriteResult()});
@@ -82,12 +82,12 @@ class PipelineTest : public ::testing::Test {
     return proposal;
   }
   Output Write(const Proposal& proposal = Put()) {
-    return RunGroup([&] { replica_->Propose(proposal); });
+    return RunGroup([&] { replicator_->Propose(proposal); });
   }
   void Follow(uint64_t counter) {
-    RunGroup([&] { replica_->clock()->Follow(counter); });
+    RunGroup([&] { replicator_->clock()->Follow(counter); });
   }
-  uint64_t Limit() { return replica_->clock()->limit(); }
+  uint64_t Limit() { return replicator_->clock()->limit(); }
 
   uint64_t BeginFlush() { return pipeline_->BeginFlush(now_ms_).value(); }
   void EndFlush(uint64_t commit) { pipeline_->EndFlush(commit, now_ms_); }
@@ -107,7 +107,7 @@ class PipelineTest : public ::testing::Test {
   bool IsVisible() const { return pipeline_->awaited() <= pipeline_->flushed(); }
 
   CacheOnlyStorage storage_;
-  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<Replicator> replicator_;
   std::optional<CommitPipeline> pipeline_;
   uint64_t now_ms_ = 1000;
 };
@@ -121,11 +121,11 @@ TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFlush) {
   EXPECT_EQ(Sendable(), "push");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
-  EXPECT_NE(replica_->confirmable(), replica_->version_vector());
+  EXPECT_NE(replicator_->confirmable(), replicator_->version_vector());
   EndFlush(flush);
   EXPECT_EQ(Sendable(), "sync confirmation answer reply");
   EXPECT_TRUE(IsVisible());
-  EXPECT_EQ(replica_->confirmable(), replica_->version_vector());
+  EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
 }
 
 TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
@@ -134,13 +134,13 @@ TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
   EXPECT_EQ(Sendable(), kAll);
   EXPECT_TRUE(IsVisible());
   EXPECT_EQ(pipeline_->awaited_by_next_writes(), 0u);
-  EXPECT_EQ(replica_->confirmable(), replica_->version_vector());
-  EXPECT_NE(replica_->durable_version_vector(), replica_->version_vector());
-  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replica_->options().flush_interval_ms);
-  now_ms_ += replica_->options().flush_interval_ms;
+  EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
+  EXPECT_NE(replicator_->durable_version_vector(), replicator_->version_vector());
+  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replicator_->options().flush_interval_ms);
+  now_ms_ += replicator_->options().flush_interval_ms;
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_ - 1), std::nullopt);
   Flush();
-  EXPECT_EQ(replica_->durable_version_vector(), replica_->version_vector());
+  EXPECT_EQ(replicator_->durable_version_vector(), replicator_->version_vector());
   EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), UINT64_MAX);
 }
 
@@ -189,7 +189,7 @@ TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
 TEST_F(PipelineTest, ReservesAheadSoThatNoOutputWaits) {
   Start(Durability::kInterval);
   const uint64_t limit = Limit();
-  while (replica_->local_state().clock_limit == limit) {
+  while (replicator_->local_state().clock_limit == limit) {
     Write();
     ASSERT_EQ(Sendable(), kAll);
   }
@@ -201,9 +201,9 @@ TEST_F(PipelineTest, AnOutputWaitsForTheFirstReservationThatCoversIt) {
   Start(Durability::kInterval);
   Follow(10'000);
   const uint64_t first = BeginFlush();
-  const uint64_t reserved = replica_->local_state().clock_limit;
+  const uint64_t reserved = replicator_->local_state().clock_limit;
   Follow(reserved - 100);
-  ASSERT_GT(replica_->local_state().clock_limit, reserved);
+  ASSERT_GT(replicator_->local_state().clock_limit, reserved);
   Follow(1'000'000);
   EndFlush(first);
   EXPECT_EQ(Limit(), reserved);
@@ -225,57 +225,57 @@ TEST_F(PipelineTest, AnUrgentCommitHoldsAllOutputAndTheNextGroup) {
   };
   expect_urgent("the first group", [] {});
   expect_urgent("the first incarnation", [] {});
-  expect_urgent("counters that a client waits for", [&] { replica_->ReserveClock(10'000); });
-  expect_urgent("the shutdown", [&] { replica_->ReleaseClock(); });
+  expect_urgent("counters that a client waits for", [&] { replicator_->ReserveClock(10'000); });
+  expect_urgent("the shutdown", [&] { replicator_->ReleaseClock(); });
 }
 
 TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   Start(Durability::kSync);
-  replica_->LogUndoableWrites(true);
+  replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
   Flush();
   Sendable();
-  const auto confirm = [&] { replica_->Confirm(replica_->last_written_counter()); };
+  const auto confirm = [&] { replicator_->Confirm(replicator_->last_written_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
   Sendable();
   now_ms_ += 50;
   ASSERT_FALSE(RunGroup([] {}).batch.empty());
   EXPECT_EQ(Sendable(), kAll);
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
-  EXPECT_NE(pipeline_->BeginFlush(now_ms_ + replica_->options().flush_interval_ms), std::nullopt);
+  EXPECT_NE(pipeline_->BeginFlush(now_ms_ + replicator_->options().flush_interval_ms), std::nullopt);
 }
 
 // The node has dropped its replica, so only its own store says that the write is acknowledged.
 TEST_F(PipelineTest, TheEndOfTheUndoLogIsUrgent) {
   Start(Durability::kSync);
-  replica_->LogUndoableWrites(true);
+  replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
   Flush();
   RunGroup([&] {
-    replica_->LogUndoableWrites(false);
-    replica_->Confirm(UINT64_MAX);
+    replicator_->LogUndoableWrites(false);
+    replicator_->Confirm(UINT64_MAX);
   });
   EXPECT_TRUE(pipeline_->IsBlocked());
 }
 
 TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
   Start(Durability::kSync);
-  replica_->LogUndoableWrites(true);
+  replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
   Flush();
   Sendable();
   RunGroup([&] {
-    replica_->Confirm(replica_->last_written_counter());
-    replica_->Propose(Put());
+    replicator_->Confirm(replicator_->last_written_counter());
+    replicator_->Propose(Put());
   });
   EXPECT_EQ(Sendable(), "push");
 }
 
 TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest) {
   Start(Durability::kSync);
-  const size_t large_bytes = replica_->options().window_bytes;
+  const size_t large_bytes = replicator_->options().window_bytes;
   const auto early_syncs_of = [&](const Proposal& proposal) {
-    Output output = OutputOf([&] { replica_->Propose(proposal); });
+    Output output = OutputOf([&] { replicator_->Propose(proposal); });
     const size_t count = pipeline_->TakeEarlySyncs(&output).size();
     EXPECT_EQ(storage_.is_latest, count == 0);
     Commit(std::move(output));
@@ -294,7 +294,7 @@ TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest)
 TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {
   Start(Durability::kSync);
   Write();
-  const VersionVector covered = replica_->version_vector();
+  const VersionVector covered = replicator_->version_vector();
   const uint64_t first = BeginFlush();
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
   EXPECT_FALSE(pipeline_->IsSaturated());
@@ -305,20 +305,20 @@ TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {
   Write();
   EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
   EndFlush(first);
-  EXPECT_EQ(replica_->durable_version_vector(), covered);
+  EXPECT_EQ(replicator_->durable_version_vector(), covered);
   EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
   EXPECT_EQ(BeginFlush(), second + 2);
 }
 
 TEST_F(PipelineTest, AFlushTakesEffectOnlyAfterTheEarlierOne) {
   Start(Durability::kSync);
-  const VersionVector durable = replica_->durable_version_vector();
+  const VersionVector durable = replicator_->durable_version_vector();
   Write();
   const uint64_t first = BeginFlush();
   Write();
   Flush();
   EXPECT_EQ(Sendable(), "push push");
-  EXPECT_EQ(replica_->durable_version_vector(), durable);
+  EXPECT_EQ(replicator_->durable_version_vector(), durable);
   EndFlush(first);
   const std::vector<Reply> replies = pipeline_->TakeSendable().replies;
   ASSERT_EQ(replies.size(), 2u);
@@ -328,7 +328,7 @@ TEST_F(PipelineTest, AFlushTakesEffectOnlyAfterTheEarlierOne) {
 TEST_F(PipelineTest, ASyncDoesNotOvertakeAnEarlierOneForItsPeer) {
   Start(Durability::kSync);
   Write();
-  replica_->SetFollowerState(kOtherPeer, FollowerState::kInSync);
+  replicator_->SetFollowerState(kOtherPeer, FollowerState::kInSync);
   Write();
   EXPECT_EQ(Sendable(), "push push");
 }
@@ -342,12 +342,12 @@ TEST_F(PipelineTest, AnAnswerDoesNotOvertakeAnEarlierOne) {
 
 TEST_F(PipelineTest, DropsTheSyncsOfAConnectionThatHasEnded) {
   Start(Durability::kSync);
-  RunGroup([&] { replica_->LinkUp(kOtherPeer); });
+  RunGroup([&] { replicator_->LinkUp(kOtherPeer); });
   Write();
   Sendable();
   RunGroup([&] {
-    replica_->LinkDown(kOtherPeer, "the connection is lost");
-    replica_->LinkUp(kOtherPeer);
+    replicator_->LinkDown(kOtherPeer, "the connection is lost");
+    replicator_->LinkUp(kOtherPeer);
   });
   Flush();
   EXPECT_EQ(Sendable(), "push sync confirmation answer confirmation answer reply reply");
@@ -355,7 +355,7 @@ TEST_F(PipelineTest, DropsTheSyncsOfAConnectionThatHasEnded) {
 
 TEST_F(PipelineTest, BlocksWhileManyOutputsOrBytesWait) {
   Start(Durability::kSync);
-  Output output = OutputOf([&] { replica_->Propose(Put()); });
+  Output output = OutputOf([&] { replicator_->Propose(Put()); });
   output.replies.resize(20'000);
   Commit(std::move(output));
   EXPECT_TRUE(pipeline_->IsBlocked());
@@ -389,16 +389,16 @@ TEST_F(PipelineTest, StallsIfNoFlushEndsInTimeForItsSize) {
 TEST_F(PipelineTest, NothingOfAFailedCommitTakesEffect) {
   Start(Durability::kInterval);
   const uint64_t limit = Limit();
-  const VersionVector durable = replica_->durable_version_vector();
+  const VersionVector durable = replicator_->durable_version_vector();
   Output output = OutputOf([&] {
-    replica_->clock()->Follow(limit);
-    replica_->Propose(Put());
+    replicator_->clock()->Follow(limit);
+    replicator_->Propose(Put());
   });
   storage_.FailNextCommits(absl::UnavailableError("no disk"));
   EXPECT_EQ(pipeline_->Commit(&output), absl::UnavailableError("no disk"));
   EXPECT_EQ(Sendable(), "");
   EXPECT_EQ(Limit(), limit);
-  EXPECT_EQ(replica_->durable_version_vector(), durable);
+  EXPECT_EQ(replicator_->durable_version_vector(), durable);
 }
 
 }  // namespace

@@ -15,7 +15,7 @@ VersionVector CappedBy(const VersionVector& watermark, const VersionVector& vers
 
 }  // namespace
 
-DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* node, Group* group)
+DataSet::DataSet(const ReplicatorOptions& options, const Store* store, LocalNode* node, Group* group)
     : options_(options),
       store_(store),
       node_(node),

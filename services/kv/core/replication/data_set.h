@@ -15,7 +15,7 @@
 #include "absl/status/status.h"
 #include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/local_node.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/request_table.h"
 #include "services/kv/core/store/table.h"
@@ -28,7 +28,7 @@ namespace lamppost::kv {
 class DataSet {
  public:
   // All arguments must outlive this object.
-  DataSet(const ReplicaOptions& options, const Store* store, LocalNode* node, Group* group);
+  DataSet(const ReplicatorOptions& options, const Store* store, LocalNode* node, Group* group);
 
   // Continues with the stored state. Load reads the rest from the store.
   void SetState(const DataState& state);
@@ -50,7 +50,7 @@ class DataSet {
   // Both raise DataState::client_writes.
   void NoteClientWrite(const Timestamp& write);
   void RaiseClientWrites(const VersionVector& writes);
-  // See Replica.
+  // See Replicator.
   void DiscountUnconfirmed();
   void CountPartiallySynced() { ++partially_synced_count_; }
   // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
@@ -88,7 +88,7 @@ class DataSet {
   // The part of the version vector that is on stable storage, now or when the output of this group leaves.
   const VersionVector& durable() const { return durable_; }
   const VersionVector& DurableAfterCommit() const;
-  VersionVector LastWrites() const;  // See Replica.
+  VersionVector LastWrites() const;  // See Replicator.
   // A node in the middle of a full Sync may still hold the deleted keys between its version vector and its GC
   // watermark. The capped watermark excludes them.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
@@ -105,7 +105,7 @@ class DataSet {
   bool HasOnlyOwnWrites() const;
 
  private:
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   const Store* const store_;
   LocalNode* const node_;
   Group* const group_;

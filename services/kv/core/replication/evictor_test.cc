@@ -12,27 +12,27 @@
 #include "services/common/error.h"
 #include "services/kv/core/store/tombstones.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 #include "services/kv/core/value/databases.h"
 
 namespace lamppost::kv {
 namespace {
 
 // Only A has a limit, once a test gives it one. All keys have four bytes, and all values 32.
-class EvictorTest : public testing::ReplicaTest {
+class EvictorTest : public testing::ReplicatorTest {
  protected:
   static constexpr testing::NodeIndex kA = 0, kB = 1;
   static constexpr uint64_t kKeyBytes = LiveBytesOf(4, 32);
   static constexpr uint64_t kHourMs = 3'600'000;
 
   explicit EvictorTest(EvictionPolicy policy = EvictionPolicy::kAllKeysLru)
-      : ReplicaTest({.wall_ms = 1'000'000}), policy_(policy) {}
+      : ReplicatorTest({.wall_ms = 1'000'000}), policy_(policy) {}
 
   absl::Status Write(testing::NodeIndex node, std::string key, Action action) {
     Proposal proposal;
     proposal.operations.emplace_back(std::move(key), std::move(action));
     cluster_.Advance(1);
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     return recorder_.last_reply.status();
   }
   absl::Status Put(std::string key, Expiry expiry = {}) {
@@ -46,7 +46,7 @@ class EvictorTest : public testing::ReplicaTest {
     Proposal proposal;
     for (size_t i = 0; i < count; ++i)
       proposal.operations.emplace_back(absl::StrCat("_", i), testing::PutText("v", Expiry::After(1)));
-    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
     ASSERT_TRUE(recorder_.last_reply.ok());
     cluster_.Advance(1);
   }
@@ -77,7 +77,7 @@ class EvictorTest : public testing::ReplicaTest {
     cluster_.Advance(ms);
     cluster_.RunUntilIdle(kA);
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
-    return cluster_.replica(kA).evictor().live_bytes();
+    return cluster_.replicator(kA).evictor().live_bytes();
   }
   std::map<std::string, std::string> ValuesAt(testing::NodeIndex node) const {
     std::map<std::string, std::string> values;
@@ -102,7 +102,7 @@ TEST_F(EvictorTest, APolicyWithoutALimitEvictsNothing) {
   Fill('k', 5);
   Settle();
   EXPECT_EQ(Count(), (Counts{{'k', 5}}));
-  EXPECT_EQ(cluster_.replica(kA).evictor().recent_reads(), nullptr);
+  EXPECT_EQ(cluster_.replicator(kA).evictor().recent_reads(), nullptr);
 }
 
 // The popular keys come first in the store, and are the oldest.
@@ -111,11 +111,11 @@ TEST_F(EvictorTest, SparesTheKeysThatClientsRead) {
   Fill('b', 100);
   RestartA(160 * kKeyBytes);
   for (int i = 0; i < 100; ++i)
-    cluster_.replica(kA).evictor().recent_reads()->Note(HashOfKey(KeyOf('a', i)), 2'000'000);
+    cluster_.replicator(kA).evictor().recent_reads()->Note(HashOfKey(KeyOf('a', i)), 2'000'000);
   Settle();
   EXPECT_GE(Count()['a'], 97) << "a few keys share their slots";
   EXPECT_EQ(ValuesAt(kA).size(), 160u);
-  EXPECT_EQ(cluster_.replica(kA).evictor().evicted_keys(), 40u);
+  EXPECT_EQ(cluster_.replicator(kA).evictor().evicted_keys(), 40u);
 }
 
 TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
@@ -127,13 +127,13 @@ TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
 
 TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
   LimitAWithoutB(10 * kKeyBytes);
-  const Replica& a = cluster_.replica(kA);
+  const Replicator& a = cluster_.replicator(kA);
   for (int round = 0; a.data_state().tombstones <= TombstoneCollector::kCrowdingTombstonesMin; ++round) {
     EXPECT_FALSE(a.peers()[0].is_given_up());
     Proposal proposal;
     for (int i = 0; i < 500; ++i)
       proposal.operations.emplace_back(absl::StrCat(round, "/", i), testing::PutText("v"));
-    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
     cluster_.Advance(a.options().absence_ms);
     cluster_.RunUntilIdle(kA);
   }
@@ -145,7 +145,7 @@ TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
 TEST_F(EvictorTest, KeepsExpiredValuesForAnAbsentMemberUntilTheyCrowdTheWalk) {
   LimitAWithoutB(10 * kKeyBytes);
   PutExpired(2 * TombstoneCollector::kCrowdingTombstonesMin);
-  const Replica& a = cluster_.replica(kA);
+  const Replicator& a = cluster_.replicator(kA);
   Fill('k', 10);
   for (uint64_t ms = 0; ms < 2 * a.options().absence_ms; ms += 1000)
     EXPECT_EQ(LiveBytesAfter(1000), 10 * kKeyBytes);
@@ -166,7 +166,7 @@ TEST_F(EvictorTest, BothNodesAnnounceAnEviction) {
   Fill('k', 1);
   LimitA(kKeyBytes);
   for (const auto node : {kA, kB})
-    cluster_.Run(node, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
   Fill('m', 1);
   Settle();
   const testing::Recorder::KeyEvents::value_type eviction = {"k100", KeyEvent::Kind::kEvicted};
@@ -183,17 +183,17 @@ TEST_F(EvictorTest, AConcurrentPutSurvivesALaterEviction) {
   Settle();
   for (const auto node : {kA, kB}) {
     EXPECT_EQ(ValuesAt(node), (std::map<std::string, std::string>{{"k100", "new"}}));
-    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+    EXPECT_EQ(cluster_.replicator(node).ledger().size(), 0u);
   }
 }
 
 TEST_F(EvictorTest, AnUnconfirmedEvictionIsUndone) {
   Fill('k', 5);
   LimitA(5 * kKeyBytes);
-  cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
   Fill('m', 3);
   cluster_.RunUntilIdle(kA);
-  cluster_.Run(kA, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 3u); });
+  cluster_.Run(kA, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 3u); });
   EXPECT_EQ(Count(), (Counts{{'k', 5}, {'m', 3}}));
   EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
 }
@@ -233,7 +233,7 @@ TEST_F(NoEvictionTest, RejectsNewDataUntilAKeyIsDeleted) {
   EXPECT_EQ(ErrorReason(Put("more")), "MAXMEMORY_REACHED");
   EXPECT_TRUE(Write(kA, "k100", action::Delete()).ok());
   EXPECT_TRUE(Put("more").ok());
-  EXPECT_EQ(cluster_.replica(kA).evictor().recent_reads(), nullptr);
+  EXPECT_EQ(cluster_.replicator(kA).evictor().recent_reads(), nullptr);
 }
 
 TEST_F(NoEvictionTest, AKeyMakesRoomInTheMillisecondOfItsExpiry) {
@@ -252,11 +252,11 @@ TEST_F(NoEvictionTest, EachWriteOfAGroupSeesTheSizeAfterTheEarlierOnes) {
   const std::pair<const char*, Action> writes[] = {{"k100", put}, {"hash", Fields(3)},
                                                    {"k101", put}, {"hash", action::Delete()},
                                                    {"k102", put}, {"k103", put}};
-  cluster_.Run(kA, [&](Replica* replica) {
+  cluster_.Run(kA, [&](Replicator* replicator) {
     for (const auto& [key, action] : writes) {
       Proposal proposal;
       proposal.operations.emplace_back(key, action);
-      replica->Propose(proposal);
+      replicator->Propose(proposal);
     }
   });
   const std::map<std::string, std::string> values = ValuesAt(kA);
@@ -315,7 +315,7 @@ TEST_P(EachPolicyTest, ManyKeysThatExpireAtOnceCostNoKeyAndNoWrite) {
   PutExpired(kExpired);
   Fill('m', 5, Expiry::After(kHourMs));
   cluster_.RunUntilIdle(kA);
-  EXPECT_EQ(cluster_.replica(kA).evictor().live_bytes(), 10 * kKeyBytes);
+  EXPECT_EQ(cluster_.replicator(kA).evictor().live_bytes(), 10 * kKeyBytes);
   EXPECT_EQ(Count(), (Counts{{'_', kExpired}, {'k', 5}, {'m', 5}}));
 }
 

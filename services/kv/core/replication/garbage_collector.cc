@@ -25,7 +25,7 @@ constexpr uint64_t kTightDiskPauseMs = 1000;
 
 }  // namespace
 
-GarbageCollector::GarbageCollector(const ReplicaOptions& options, const Store* store, DataSet* data,
+GarbageCollector::GarbageCollector(const ReplicatorOptions& options, const Store* store, DataSet* data,
                                    const LocalNode* node, Group* group)
     : options_(options),
       store_(store),

@@ -16,7 +16,7 @@
 #include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/horizon.h"
 #include "services/kv/core/replication/local_node.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/store/sweep_pace.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/core/store/tombstones.h"
@@ -29,7 +29,7 @@ class GarbageCollector {
   using NodePredicate = absl::FunctionRef<bool(const std::string& node_id)>;
 
   // All arguments must outlive this object.
-  GarbageCollector(const ReplicaOptions& options, const Store* store, DataSet* data, const LocalNode* node,
+  GarbageCollector(const ReplicatorOptions& options, const Store* store, DataSet* data, const LocalNode* node,
                    Group* group);
 
   // Restores the ages of the tombstones. Call it in the first group with a known time.
@@ -78,7 +78,7 @@ class GarbageCollector {
   void FindDueEntries(uint64_t until_unix_ms, NodePredicate expires_for);
   bool MayRemove(const ExpiryKey& entry, uint64_t stable, uint64_t value_bytes_max);
 
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   const Store* const store_;
   DataSet* const data_;
   Table* const table_;

@@ -1,4 +1,4 @@
-// The group of inputs that a replica is processing. All parts of the replica share its time and its output.
+// The group of inputs that a replicator is processing. All parts of the replicator share its time and its output.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 
@@ -40,16 +40,16 @@ struct Output {
   std::vector<std::function<void()>> reads;
   std::vector<std::string> notes;     // For the log.
   std::vector<std::string> warnings;  // For the log, with higher severity.
-  Tracer::Points trace;               // While the replica is traced.
+  Tracer::Points trace;               // While the replicator is traced.
   // The group has used a committed value that expires at this time. Until the commit, no read may see a
   // time this late, because the value may have been extended.
   uint64_t next_expiry_unix_ms = UINT64_MAX;
   // Not OK: the store returns readable data that differs from what was written (DATA_LOSS, CONTENT_DAMAGED).
-  // The replica continues, but its store should be set aside.
+  // The replicator continues, but its store should be set aside.
   absl::Status damage;
 };
 
-// The present group. The parts of the replica read the time and add to the output, but none reads the output.
+// The present group. The parts of the replicator read the time and add to the output, but none reads the output.
 struct Group {
   uint64_t now_ms = 0;   // Never falls.
   uint64_t unix_ms = 0;  // The wall clock, which may jump.

@@ -1,4 +1,4 @@
-// Replies to writes that asked for several replicas. Each one waits until enough members have the write on
+// Replies to writes that asked for several copies (`replicas`). Each one waits until enough members have the write on
 // stable storage, or until its time is up.
 //
 // Pure; not thread-safe.
@@ -21,7 +21,7 @@ class HeldReplies {
     ProposalId id;
     WriteResult result;
     size_t wanted;      // Members that must have the write.
-    uint64_t until_ms;  // On the replica's clock.
+    uint64_t until_ms;  // On the replicator's clock.
     bool is_undoable;
   };
   // Returns the number of members that have a write on stable storage.
@@ -32,11 +32,11 @@ class HeldReplies {
   // INVALID_ARGUMENT (REPLICAS_TOO_MANY): there are fewer members. RESOURCE_EXHAUSTED (OVERLOADED): too many
   // replies wait.
   absl::Status Check(const Proposal& proposal, size_t members) const;
-  // REQUIRES: Check has accepted the proposal, which asks for several replicas.
+  // REQUIRES: Check has accepted the proposal, which asks for several copies (`replicas`).
   void Add(const Proposal& proposal, WriteResult result);
-  // Makes the next TakeDue answer all waiting writes, with the replicas known so far.
+  // Makes the next TakeDue answer all waiting writes, with the copies known so far.
   void EndWaits() { is_ending_ = true; }
-  // Appends the replies whose writes have enough replicas, and DEADLINE_EXCEEDED (REPLICAS_PENDING) for those
+  // Appends the replies whose writes have enough members, and DEADLINE_EXCEEDED (REPLICAS_PENDING) for those
   // whose time is up.
   void TakeDue(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies);
 

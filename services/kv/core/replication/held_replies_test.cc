@@ -58,7 +58,7 @@ TEST(HeldReplies, RejectsMoreReplicasThanMembersAndTooManyWaits) {
   EXPECT_TRUE(held.Check(ProposalFor(3), 3).ok());
   held.Add(ProposalFor(3), WriteResult());
   EXPECT_EQ(ErrorReason(held.Check(ProposalFor(3), 3)), "OVERLOADED");
-  EXPECT_TRUE(held.Check(ProposalFor(1), 3).ok()) << "a write with a single replica does not wait";
+  EXPECT_TRUE(held.Check(ProposalFor(1), 3).ok()) << "a write with `replicas` 1 does not wait";
 }
 
 }  // namespace

@@ -27,7 +27,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/core/replication/group.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/table.h"
 
@@ -46,7 +46,7 @@ class Ledger {
   static constexpr size_t kIndexBytesForARecord = 512;
 
   // All arguments must outlive this object.
-  Ledger(const ReplicaOptions& options, Table* table, Group* group)
+  Ledger(const ReplicatorOptions& options, Table* table, Group* group)
       : options_(options), table_(table), group_(group) {}
 
   // Updates the index after a record of the ledger has been loaded or has changed. version: null if the
@@ -122,7 +122,7 @@ class Ledger {
   void Queue(Conflict conflict);
   size_t DropSurplus(Write write) const;
 
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   Table* const table_;
   Group* const group_;
   absl::node_hash_map<std::string, Record> records_;  // Only for lookups; the order is never used.

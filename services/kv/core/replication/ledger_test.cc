@@ -30,7 +30,7 @@ class LedgerTest : public ::testing::Test {
   void Lose(uint64_t counter, const std::string& text = "lost") {
     ledger_.AddLoss("x", Written(1000, "won"), Written(counter, text));
   }
-  // Writes operations as the replica does. Returns their keys.
+  // Writes operations as the replicator does. Returns their keys.
   std::vector<std::string> Collect(const std::function<void(Ledger::Write)>& run) {
     std::vector<std::string> keys;
     run([&](const std::vector<Operation>& operations) {
@@ -67,7 +67,7 @@ class LedgerTest : public ::testing::Test {
   }
 
   using Keys = std::vector<std::string>;
-  ReplicaOptions options_;
+  ReplicatorOptions options_;
   MemoryStorage storage_;
   DataState state_;
   Table table_{&storage_, &state_, /*log_bytes_max=*/0};

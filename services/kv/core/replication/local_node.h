@@ -19,7 +19,7 @@
 #include "services/clock/clock.h"
 #include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/messages.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/replication/tracer.h"
 #include "services/kv/core/store/record.h"
 
@@ -38,7 +38,7 @@ enum class Exempt {
 class LocalNode {
  public:
   // Both must outlive this object.
-  LocalNode(const ReplicaOptions& options, Group* group)
+  LocalNode(const ReplicatorOptions& options, Group* group)
       : options_(options), group_(group), tracer_({options.node_id, options.boot_id}) {}
 
   // Continues with the stored state. is_duplicate: kDuplicateKey was stored.
@@ -64,7 +64,7 @@ class LocalNode {
   uint64_t Tick(uint64_t least = 0);
   // The counter before the latest Tick.
   uint64_t previous_counter() const { return previous_counter_; }
-  // See Replica::Follow.
+  // See Replicator::Follow.
   template <typename Message>
   void Follow(const Message& message);
   // Fills in the clock and the sender of an outgoing message or answer.
@@ -112,7 +112,7 @@ class LocalNode {
   // Stores the shape of the options.
   void AdoptShape();
 
-  // See Replica::SetFence.
+  // See Replicator::SetFence.
   uint64_t fence() const { return fence_; }
   void SetFence(uint64_t fence) { fence_ = fence; }
   bool IsFencedFrom(uint64_t other_fence) const {
@@ -156,7 +156,7 @@ class LocalNode {
     message->fence = fence_;
   }
 
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   Group* const group_;
   LocalState state_;
   std::unique_ptr<LamportClock> clock_;

@@ -28,7 +28,7 @@ class LocalNodeTest : public ::testing::Test {
     return std::exchange(group_, Group()).output;
   }
 
-  ReplicaOptions options_;
+  ReplicatorOptions options_;
   Group group_;
   LocalNode node_{options_, &group_};
 };

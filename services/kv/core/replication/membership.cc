@@ -83,7 +83,7 @@ std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes) 
                       "restart it with --memory-bytes-max ", (needed_bytes >> 20) + 1, "MiB or more");
 }
 
-Membership::Membership(const ReplicaOptions& options, const LocalState* own, const DataSet* data,
+Membership::Membership(const ReplicatorOptions& options, const LocalState* own, const DataSet* data,
                        Group* group)
     : options_(options), own_(*own), data_(data), group_(group) {
   for (const std::string& address : options.peer_addresses) peers_.emplace_back(address);

@@ -23,7 +23,7 @@
 #include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/peer.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/record.h"
 
@@ -65,7 +65,7 @@ struct StabilityBlocker {
 class Membership {
  public:
   // All arguments must outlive this object.
-  Membership(const ReplicaOptions& options, const LocalState* own, const DataSet* data, Group* group);
+  Membership(const ReplicatorOptions& options, const LocalState* own, const DataSet* data, Group* group);
 
   // Reads the node ids and the memory of the peers, as known before the restart.
   absl::Status Load(const Store& store);
@@ -214,7 +214,7 @@ class Membership {
   template <typename Visit>
   void VisitUnfinished(const std::vector<Progress>& members, Visit visit) const;
 
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   const LocalState& own_;
   const DataSet* const data_;
   Group* const group_;

@@ -1,4 +1,4 @@
-// The messages between replicas. The server's sync_codec.h converts them to and from protobuf messages.
+// The messages between replicators. The server's sync_codec.h converts them to and from protobuf messages.
 // docs/internals/protocol.md explains the protocol.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_MESSAGES_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_MESSAGES_H_
@@ -22,7 +22,7 @@
 
 namespace lamppost::kv {
 
-// Index in the replica's list of peers.
+// Index in the replicator's list of peers.
 using PeerIndex = size_t;
 // A link that a peer has opened to this node. Later links have higher numbers.
 using LinkId = uint64_t;
@@ -90,7 +90,7 @@ struct SyncMessage {
   bool wants_buckets = false;
   // Not 0: the sender holds back a message whose MemoryBytesOf is this large.
   uint64_t needed_memory_bytes = 0;
-  uint64_t fence = 0;  // See Replica::SetFence.
+  uint64_t fence = 0;  // See Replicator::SetFence.
   Trace trace;         // Null: the sender is not traced, or the message has no entries.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
   std::string reached_at;
@@ -123,12 +123,12 @@ enum class Refusal {
   kClock,
   kInvalid,
   // A full Sync or a long catch-up by another member comes first, to the receiver or the sender. Or the
-  // receiver is in sync; see Replica::RequireWholeEvents.
+  // receiver is in sync; see Replicator::RequireWholeEvents.
   kBusy,
   kRemoved,       // The sender was removed, and its disk is not a new one.
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
   kNotAMember,    // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
-  kOtherFence,    // Only one of the two nodes knows of the latest election; see Replica::SetFence.
+  kOtherFence,    // Only one of the two nodes knows of the latest election; see Replicator::SetFence.
 };
 
 // For people: how a node returns with a new disk.
@@ -160,7 +160,7 @@ struct NodeReport {
   uint64_t unix_ms = 0;        // The wall clock. The version vector covers all earlier writes of the node.
   ServiceLevel service_level = ServiceLevel::kUnready;
   uint64_t fence = 0;             // As in SyncMessage.
-  uint64_t memory_bytes_max = 0;  // As in ReplicaOptions.
+  uint64_t memory_bytes_max = 0;  // As in ReplicatorOptions.
   ClusterId cluster_id;
 };
 
@@ -174,7 +174,7 @@ struct SyncAnswer : NodeReport {
   std::optional<std::array<Hash128, ContentHash::kBuckets>> buckets;
 };
 
-// Outputs of a replica. CommitPipeline decides when they leave.
+// Outputs of a replicator. CommitPipeline decides when they leave.
 struct OutgoingMessage {
   PeerIndex peer;
   SyncMessage message;

@@ -307,7 +307,7 @@ uint64_t Sender::NextTimeoutMs() const {
 // | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
 // | gap, other incarnation    | the first such answer                 | rewinds and resumes                |
 // | busy                      | the first such answer                 | postpones its catch-up             |
-// | fenced                    |                                       | stays; Replica reacts              |
+// | fenced                    |                                       | stays; Replicator reacts              |
 // | unknown member or process | the connection is new                 | probes                             |
 // | storage                   |                                       | is refused, but gets tombstones    |
 // | any other                 |                                       | is refused                         |
@@ -569,7 +569,7 @@ void Sender::SendEarlyTombstones(Peer* peer) {
 }
 
 // A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which
-// rejects reads until it has all data (Replica::IsFilling).
+// rejects reads until it has all data (Replicator::IsFilling).
 bool Sender::IsLargeFirstCopy(const Peer& peer) const {
   if (data_->state().keys < options_.full_sync_keys_min || !peer.report().progress.empty()) return false;
   const VersionVector& known = peer.report().version_vector;

@@ -30,14 +30,14 @@
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/peer.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 
 namespace lamppost::kv {
 
 class Sender {
  public:
   // All arguments must outlive this object.
-  Sender(const ReplicaOptions& options, DataSet* data, LocalNode* node, Membership* members, Group* group)
+  Sender(const ReplicatorOptions& options, DataSet* data, LocalNode* node, Membership* members, Group* group)
       : options_(options), data_(data), node_(node), members_(members), group_(group) {}
 
   void LinkUp(PeerIndex index);
@@ -68,11 +68,11 @@ class Sender {
   void Revise(KeyedVersion write);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
-  // As Replica::IsCongested.
+  // As Replicator::IsCongested.
   bool IsCongested() const;
   void PushWrites(bool is_awaited);
 
-  // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
+  // Returns how long the next group may wait for inputs; see Replicator::NextTimeoutMs.
   uint64_t NextTimeoutMs() const;
 
  private:
@@ -126,7 +126,7 @@ class Sender {
   void CompareBuckets(Peer* peer, const SyncAnswer& answer);
   void ContinueRepair(Peer* peer);
 
-  const ReplicaOptions& options_;
+  const ReplicatorOptions& options_;
   DataSet* const data_;
   LocalNode* const node_;
   Membership* const members_;

@@ -7,7 +7,7 @@
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
@@ -44,8 +44,8 @@ class ShapeTest : public ::testing::Test {
   }
 
   void Propose(testing::NodeIndex node, const std::vector<Proposal>& proposals) {
-    cluster_->Run(node, [&](Replica* replica) {
-      for (const Proposal& proposal : proposals) replica->Propose(proposal);
+    cluster_->Run(node, [&](Replicator* replicator) {
+      for (const Proposal& proposal : proposals) replicator->Propose(proposal);
     });
     Settle();
   }
@@ -54,7 +54,7 @@ class ShapeTest : public ::testing::Test {
     proposal.operations.emplace_back(key, action::Put{{Value::Kind::kText, "1"}});
     Propose(node, {proposal});
   }
-  const Membership& MembersAt(testing::NodeIndex node) const { return cluster_->replica(node).members(); }
+  const Membership& MembersAt(testing::NodeIndex node) const { return cluster_->replicator(node).members(); }
   void Remove(testing::NodeIndex node, const std::string& id) {
     Propose(node, {MembersAt(node).PlanRemoval(id, Removal::kForced).value()});
   }
@@ -64,17 +64,17 @@ class ShapeTest : public ::testing::Test {
 
   Ids PeersOf(testing::NodeIndex node) const {
     Ids ids;
-    for (const Peer& peer : cluster_->replica(node).peers()) {
+    for (const Peer& peer : cluster_->replicator(node).peers()) {
       if (!peer.is_retired() && !peer.node_id().empty()) ids.push_back(peer.node_id());
     }
     return ids;
   }
-  uint64_t KeysAt(testing::NodeIndex node) const { return cluster_->replica(node).data_state().keys; }
+  uint64_t KeysAt(testing::NodeIndex node) const { return cluster_->replicator(node).data_state().keys; }
   // Returns the reason for which A's store does not open in this shape.
   std::string ReasonOfOpening(Shape shape) const {
     const auto disk = cluster_->CopyDisk(kA);
     return ErrorReason(
-        Replica::Open({.node_id = "A", .cluster = "test", .shape = shape}, disk.get()).status());
+        Replicator::Open({.node_id = "A", .cluster = "test", .shape = shape}, disk.get()).status());
   }
 
   testing::Recorder recorder_;
@@ -105,8 +105,8 @@ TEST_F(ShapeTest, NewNodeOfAnotherShapeGetsNothingAndTakesNoWrites) {
   Put(kA, "x");
   EXPECT_EQ(KeysAt(kB), 1u);
   EXPECT_EQ(KeysAt(kC), 0u);
-  EXPECT_EQ(cluster_->replica(kC).readiness(), Readiness::kNotAMember);
-  EXPECT_NE(cluster_->replica(kC).peers()[0].link().detail().find("belongs to a pair"), std::string::npos);
+  EXPECT_EQ(cluster_->replicator(kC).readiness(), Readiness::kNotAMember);
+  EXPECT_NE(cluster_->replicator(kC).peers()[0].link().detail().find("belongs to a pair"), std::string::npos);
 }
 
 TEST_F(ShapeTest, ThirdEntryOfThePeersIsRefused) {
@@ -118,7 +118,7 @@ TEST_F(ShapeTest, ThirdEntryOfThePeersIsRefused) {
   EXPECT_EQ(PeersOf(kA), Ids{"B"});
   EXPECT_EQ(KeysAt(kA), 1u);
   EXPECT_EQ(KeysAt(kC), 0u);
-  EXPECT_EQ(cluster_->replica(kC).readiness(), Readiness::kNotAMember);
+  EXPECT_EQ(cluster_->replicator(kC).readiness(), Readiness::kNotAMember);
 }
 
 TEST_F(ShapeTest, MemberIsAddedOnlyInThePlaceOfAnother) {

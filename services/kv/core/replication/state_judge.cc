@@ -9,8 +9,8 @@
 
 namespace lamppost::kv {
 
-StateJudge::StateJudge(const Replica* replica, uint64_t now_ms) : replica_(*replica), now_ms_(now_ms) {
-  for (PeerIndex i = 0; i < replica_.peers().size(); ++i) goals_[i] = {now_ms, now_ms};
+StateJudge::StateJudge(const Replicator* replicator, uint64_t now_ms) : replicator_(*replicator), now_ms_(now_ms) {
+  for (PeerIndex i = 0; i < replicator_.peers().size(); ++i) goals_[i] = {now_ms, now_ms};
 }
 
 // The first row that applies decides:
@@ -28,14 +28,14 @@ NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>&
   now_ms_ = now_ms;
   NoteAnswers(answers);
   for (auto it = goals_.begin(); it != goals_.end();)
-    it = Pursue(replica_.peers()[it->first], &it->second) ? goals_.erase(it) : std::next(it);
+    it = Pursue(replicator_.peers()[it->first], &it->second) ? goals_.erase(it) : std::next(it);
   service_level_ = ServiceLevel::kUnready;
   if (const std::optional<NodeState> unready = WhyUnready()) return *unready;
 
   bool awaits_peer = false;
   bool is_behind = false;
   for (const auto& [index, goal] : goals_) {
-    if (!IsAwaited(replica_.peers()[index], goal)) continue;
+    if (!IsAwaited(replicator_.peers()[index], goal)) continue;
     awaits_peer = true;
     is_behind |= goal.is_missing;
   }
@@ -47,17 +47,17 @@ NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>&
                                   : ServiceLevel::kNormal;
   if (is_starting_ || HasBetterPeer()) return impairment.value_or(NodeState::kCatchingUp);
   const bool is_full = impairment == NodeState::kDiskFull || impairment == NodeState::kDiskFullAndBehind;
-  const bool is_new = replica_.data_state().keys == 0 && replica_.data_state().tombstones == 0;
+  const bool is_new = replicator_.data_state().keys == 0 && replicator_.data_state().tombstones == 0;
   return is_full && is_new ? NodeState::kDiskFull : NodeState::kServing;
 }
 
 // A peer sends only greetings while it searches a large store, or waits for another sender. They count as
 // progress while writes arrive from any peer, or while that peer serves the clients.
 void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
-  const std::vector<Peer>& peers = replica_.peers();
-  const VersionVector& received = replica_.data_state().received;
+  const std::vector<Peer>& peers = replicator_.peers();
+  const VersionVector& received = replicator_.data_state().received;
   if (!goals_.empty() && std::exchange(received_, received) != received) received_ms_ = now_ms_;
-  if (std::exchange(furthest_frame_, replica_.furthest_frame()) < replica_.furthest_frame()) {
+  if (std::exchange(furthest_frame_, replicator_.furthest_frame()) < replicator_.furthest_frame()) {
     for (auto& [index, goal] : goals_) goal.progress_ms = now_ms_;
   }
   for (const OutgoingAnswer& outgoing : answers) {
@@ -86,12 +86,12 @@ bool StateJudge::Pursue(const Peer& peer, Goal* goal) const {
   if (!peer.has_answered() || peer.last_answer_ms() < goal->since_ms) return false;
   const NodeReport& report = peer.report();
   // A version vector also rises without writes.
-  goal->is_missing = !report.version_vector.IsCoveredBy(replica_.version_vector()) &&
-                     report.content_hash != replica_.data_state().hash.Total();
+  goal->is_missing = !report.version_vector.IsCoveredBy(replicator_.version_vector()) &&
+                     report.content_hash != replicator_.data_state().hash.Total();
   if (!ImpliesMembership(peer.last_refusal())) return false;
   if (!goal->is_missing) return true;
   if (goal->writes) {
-    if (!goal->writes->IsCoveredBy(replica_.version_vector())) return false;
+    if (!goal->writes->IsCoveredBy(replicator_.version_vector())) return false;
     const uint64_t round_ms = now_ms_ - goal->since_ms;
     if (round_ms <= kShortRoundMs || round_ms > goal->previous_round_ms / 4 * 3) return true;
     goal->previous_round_ms = round_ms;
@@ -108,25 +108,25 @@ bool StateJudge::IsAwaited(const Peer& peer, const Goal& goal) const {
 }
 
 bool StateJudge::HasBetterPeer() const {
-  return std::any_of(replica_.peers().begin(), replica_.peers().end(), [this](const Peer& peer) {
+  return std::any_of(replicator_.peers().begin(), replicator_.peers().end(), [this](const Peer& peer) {
     return peer.report().service_level > service_level_ && now_ms_ - peer.last_answer_ms() < kSilenceMs;
   });
 }
 
 std::optional<NodeState> StateJudge::WhyUnready() const {
-  if (replica_.local_state().removed) return NodeState::kRemoved;
+  if (replicator_.local_state().removed) return NodeState::kRemoved;
   // A node without peers decides before it handles its first write.
-  if (!replica_.IsIncarnationDecided() && replica_.member_count() > 1) return NodeState::kDecidingIncarnation;
-  if (replica_.readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
-  if (replica_.IsFilling()) return NodeState::kFilling;
-  const std::optional<absl::Status> refusal = replica_.WriteRefusal();
+  if (!replicator_.IsIncarnationDecided() && replicator_.member_count() > 1) return NodeState::kDecidingIncarnation;
+  if (replicator_.readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
+  if (replicator_.IsFilling()) return NodeState::kFilling;
+  const std::optional<absl::Status> refusal = replicator_.WriteRefusal();
   const bool replaces_store = refusal && ErrorReason(*refusal) == reasons::kShuttingDown;
   return replaces_store ? std::make_optional(NodeState::kDamaged) : std::nullopt;
 }
 
 std::optional<NodeState> StateJudge::WhyImpaired(bool is_behind) const {
   if (is_damaged_) return NodeState::kDamaged;
-  const std::optional<absl::Status> refusal = replica_.WriteRefusal();
+  const std::optional<absl::Status> refusal = replicator_.WriteRefusal();
   if (!refusal) return std::nullopt;
   if (ErrorReason(*refusal) == reasons::kDuplicateNodeId) return NodeState::kDuplicate;
   if (ErrorReason(*refusal) == reasons::kFilesDeleted)

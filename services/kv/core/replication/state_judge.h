@@ -6,7 +6,7 @@
 // From then on, a node with complete data turns clients away only while it reaches a peer with a higher
 // ServiceLevel. So the best nodes always serve, even if all disks are full.
 //
-// Pure; not thread-safe. Times are those of Replica::Begin.
+// Pure; not thread-safe. Times are those of Replicator::Begin.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_STATE_JUDGE_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_STATE_JUDGE_H_
 
@@ -17,7 +17,7 @@
 
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/node_state.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -30,8 +30,8 @@ class StateJudge {
   // which a DNS cache may hide the node's new address from its peers.
   static constexpr uint64_t kStallMs = 45'000;
 
-  // The replica must outlive the judge.
-  StateJudge(const Replica* replica, uint64_t now_ms);
+  // The replicator must outlive the judge.
+  StateJudge(const Replicator* replicator, uint64_t now_ms);
 
   // The store counts as damaged from the next Update on.
   void ReportDamage() { is_damaged_ = true; }
@@ -58,10 +58,10 @@ class StateJudge {
   std::optional<NodeState> WhyUnready() const;
   std::optional<NodeState> WhyImpaired(bool is_behind) const;
 
-  const Replica& replica_;
+  const Replicator& replicator_;
   uint64_t now_ms_;
   std::map<PeerIndex, Goal> goals_;
-  uint64_t furthest_frame_ = 0;  // As in Replica, at the latest Update.
+  uint64_t furthest_frame_ = 0;  // As in Replicator, at the latest Update.
   VersionVector received_;       // DataState::received at the latest Update with a goal.
   uint64_t received_ms_ = 0;     // When it last changed.
   bool is_starting_ = true;      // Until the first wait ends.

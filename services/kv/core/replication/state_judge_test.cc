@@ -39,7 +39,7 @@ class StateJudgeTest : public ::testing::Test, private testing::Observer {
     for (int i = 0; i < keys; ++i) {
       Proposal proposal;
       proposal.operations.emplace_back(absl::StrCat("k", keys_++), action::Put{{Value::Kind::kText, "v"}});
-      cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+      cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     }
   }
   void RestartBehindB(int keys) {
@@ -50,7 +50,7 @@ class StateJudgeTest : public ::testing::Test, private testing::Observer {
   }
   void FillDisk(testing::NodeIndex node) {
     const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "full");
-    cluster_.Run(node, [&](Replica* replica) { replica->RefuseWrites(full, Exempt::kDeletions); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->RefuseWrites(full, Exempt::kDeletions); });
   }
   // Each packet takes one step.
   void Pass(uint64_t ms) {
@@ -75,7 +75,7 @@ class StateJudgeTest : public ::testing::Test, private testing::Observer {
     EXPECT_EQ(states_[node], NodeState::kServing);
     return cluster_.now_ms() - began_ms;
   }
-  uint64_t KeysAt(testing::NodeIndex node) const { return cluster_.replica(node).data_state().keys; }
+  uint64_t KeysAt(testing::NodeIndex node) const { return cluster_.replicator(node).data_state().keys; }
   std::string States() const { return absl::StrCat(NameOf(states_[kA]), " ", NameOf(states_[kB])); }
 
   testing::Cluster cluster_;
@@ -86,7 +86,7 @@ class StateJudgeTest : public ::testing::Test, private testing::Observer {
 
  private:
   void OnCommitted(testing::NodeIndex node, const Output& output, testing::CrashPoint) override {
-    if (!judges_[node]) judges_[node].emplace(&cluster_.replica(node), cluster_.now_ms());
+    if (!judges_[node]) judges_[node].emplace(&cluster_.replicator(node), cluster_.now_ms());
     states_[node] = judges_[node]->Update(cluster_.now_ms(), output.answers);
   }
   void OnReceived(testing::NodeIndex, const testing::Packet&) override {}
@@ -174,7 +174,7 @@ TEST_F(StateJudgeTest, FullNodeThatHasMissedWritesCatchesUpBeforeItServes) {
   FillDisk(kB);
   Pass(2 * StateJudge::kStallMs);
   EXPECT_EQ(States(), "disk_full serving");
-  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   EXPECT_EQ(States(), "catching_up serving");
   AwaitServing(kA);
   EXPECT_EQ(KeysAt(kA), keys_);

@@ -58,7 +58,7 @@ class CollectionTest : public testing::TransactionTest {
     Read(node, [&](Transaction* t) { size = t->Open("k", Kind::kSet)->size(); });
     return size;
   }
-  const DataState& StateAt(testing::NodeIndex node) const { return cluster_.replica(node).data_state(); }
+  const DataState& StateAt(testing::NodeIndex node) const { return cluster_.replicator(node).data_state(); }
   void DeliverTo(testing::NodeIndex node) {
     std::vector<testing::Packet> packets;
     std::ranges::copy_if(cluster_.wire(), std::back_inserter(packets),
@@ -70,7 +70,7 @@ class CollectionTest : public testing::TransactionTest {
     Settle();
     for (const testing::NodeIndex node : {0, 1}) {
       EXPECT_EQ(testing::Audit(cluster_.disk(node)), "");
-      EXPECT_TRUE(cluster_.replica(node).Converged());
+      EXPECT_TRUE(cluster_.replicator(node).Converged());
       EXPECT_EQ(StateAt(node).sweeps, 0u);
     }
   }
@@ -155,12 +155,12 @@ TEST_F(CollectionTest, ASortedSetFollowsItsScores) {
 TEST_F(CollectionTest, ADeletionWritesOneVersionAndLeavesTheHashesEqualDuringTheSweep) {
   Transact(0, {AddMembers(0, kLarge)});
   Settle();
-  const uint64_t written_bytes = cluster_.replica(0).written_bytes();
+  const uint64_t written_bytes = cluster_.replicator(0).written_bytes();
   Transact(0, {DeleteKey(), AddMembers(0, 1)});
-  EXPECT_LT(cluster_.replica(0).written_bytes() - written_bytes, 1000u);
+  EXPECT_LT(cluster_.replicator(0).written_bytes() - written_bytes, 1000u);
   EXPECT_EQ(Shown(0, "k"), "{0}");
   cluster_.Advance(250);
-  cluster_.Run(0, [](Replica*) {});
+  cluster_.Run(0, [](Replicator*) {});
   DeliverTo(1);
   EXPECT_NE(StateAt(0).StoredHash(), StateAt(1).StoredHash());
   EXPECT_EQ(StateAt(0).hash, StateAt(1).hash);
@@ -180,7 +180,7 @@ TEST_F(CollectionTest, CountsExactlyWhileAConcurrentDeletionIsRecounted) {
   for (int group = 0; group < 3; ++group) {
     EXPECT_EQ(SizeAt(1), kLarge + 10u);
     EXPECT_EQ(testing::Audit(cluster_.disk(1)), "");
-    cluster_.Run(1, [](Replica*) {});
+    cluster_.Run(1, [](Replicator*) {});
   }
   ASSERT_EQ(StateAt(1).recounts, 1u);
   Transact(1, {[](Transaction* t) { EXPECT_TRUE(t->Open("k", Kind::kSet)->Remove(absl::StrCat(kLarge))); }});
@@ -193,13 +193,13 @@ TEST_F(CollectionTest, TheSweepWaitsUntilADeletionCanNoLongerBeUndone) {
   Transact(0, {AddMembers(0, kLarge)});
   Settle();
   cluster_.Pause(0);
-  cluster_.Run(0, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
   Transact(0, {[](Transaction* t) {
              t->Copy("k", "renamed");
              t->Delete("k");
            }});
   Settle();
-  cluster_.Run(0, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 2u); });
+  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 2u); });
   EXPECT_EQ(SizeAt(0), uint64_t{kLarge});
   EXPECT_EQ(Shown(0, "renamed"), "absent");
   cluster_.MendAll();
@@ -276,11 +276,11 @@ TEST_F(RetainingCollectionTest, TheTombstonesOfElementsGoOnceTheyAreStableAndEnd
   cluster_.Pause(1);
   Transact(0, {[](Transaction* t) { t->Delete("plain"); }, [&](Transaction* t) { members(t)->Remove("a"); }});
   Settle();
-  EXPECT_EQ(cluster_.replica(0).data_state().tombstones, 2u);
+  EXPECT_EQ(cluster_.replicator(0).data_state().tombstones, 2u);
   cluster_.MendAll();
   Settle();
   for (const testing::NodeIndex node : {0, 1}) {
-    const DataState& state = cluster_.replica(node).data_state();
+    const DataState& state = cluster_.replicator(node).data_state();
     EXPECT_EQ(state.tombstones, 1u);
     EXPECT_FALSE(state.gc_watermark.empty()) << "an old disk could bring the element back";
     EXPECT_TRUE(state.key_gc_watermark.empty());
@@ -303,12 +303,12 @@ TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
   Transact(0, {push("a"), push("b"), push("c")});
   Settle();
   std::vector<uint64_t> received_sizes;
-  cluster_.Run(1, [&](Replica* replica) {
-    replica->ObserveMerges([&](const std::string& key, const auto&, const Version& version) {
+  cluster_.Run(1, [&](Replicator* replicator) {
+    replicator->ObserveMerges([&](const std::string& key, const auto&, const Version& version) {
       if (key == "k") received_sizes.push_back(AmendmentsOf(version).size);
     });
   });
-  cluster_.Run(0, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
   Transact(0, {pop, push("d"), push("e"), fail, pop, push("f")});
   ExpectConverged();
   EXPECT_EQ(received_sizes, std::vector<uint64_t>{4});
@@ -319,9 +319,9 @@ TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
   Read(1, check);
 
   cluster_.Pause(0);
-  cluster_.Run(0, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
   Transact(0, {pop, push("g"), pop});
-  cluster_.Run(0, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 1u); });
+  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 1u); });
   Read(0, check);
 }
 
@@ -422,7 +422,7 @@ TEST_F(GroupElementTest, AnEntryThatBothNodesDeliverHasOneConsumer) {
       EXPECT_EQ(t->Open("k", Kind::kStream)->size(), 2u);
       EXPECT_EQ(PendingFor("a", t) + PendingFor("b", t), 2u);
     });
-    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+    EXPECT_EQ(cluster_.replicator(node).ledger().size(), 0u);
   }
 }
 

@@ -54,7 +54,7 @@ class Collections {
 
   // All arguments must outlive this object.
   Collections(const StoreReader* store, DataState* state, Table* table);
-  // As in ReplicaOptions.
+  // As in ReplicatorOptions.
   void set_page_bytes(size_t bytes) { pages_.page_bytes = bytes; }
 
   // The first error of the index. The index may then contradict the versions, so the group must not be

@@ -3,9 +3,9 @@
 //
 // A value also ends without a change, when it expires. So the counts have a *position* for each writer in the
 // index of expiries, and leave out the values before it. MoveTo passes the entries between that position and
-// the present, and the replica does so regularly. A reader therefore has few entries to pass.
+// the present, and the replicator does so regularly. A reader therefore has few entries to pass.
 //
-// The entry of an extended value is earlier than its expiry (RecordView::extension_ms). When the replica
+// The entry of an extended value is earlier than its expiry (RecordView::extension_ms). When the replicator
 // passes such an entry, it stores the value again with a new one.
 //
 // Pure; not thread-safe.
@@ -32,7 +32,7 @@ namespace lamppost::kv {
 
 class KeyCounts {
  public:
-  // When the replica moves the counts, an entry whose value it reads counts as this many visits.
+  // When the replicator moves the counts, an entry whose value it reads counts as this many visits.
   static constexpr size_t kVisitsForARead = 8;
 
   struct Count {
@@ -75,7 +75,7 @@ class KeyCounts {
 
   // Makes the counts true for this time. Returns false if it has stopped after visits_max entries. Then, or
   // after an error of the store, the counts include some expired values. REQUIRES: they describe this store.
-  // on_passed: for the replica, which must then move the entries of extended values. Without it, the counts
+  // on_passed: for the replicator, which must then move the entries of extended values. Without it, the counts
   // are only for reading afterwards, and live_bytes is not exact.
   absl::StatusOr<bool> MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
                               const OnPassed& on_passed = {});

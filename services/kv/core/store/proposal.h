@@ -30,7 +30,7 @@ using ProposalId = uint64_t;
 
 // Writes that a client sends without waiting for their answers, as in a BulkWrite. It may send all of them
 // again, and they must keep their order then. So after one has failed, the later ones fail with ABORTED, and
-// store no request id. Only the replica uses the field.
+// store no request id. Only the replicator uses the field.
 struct Pipeline {
   bool has_failed = false;
 };
@@ -41,14 +41,14 @@ struct Proposal {
   std::vector<Operation> operations;  // On distinct keys, within the limits.
   std::string request_id;             // May be empty.
   size_t replicas = 1;                // Members that must have the write on stable storage before the reply.
-  uint64_t replicas_until_ms = UINT64_MAX;  // Until when the reply waits for them, on the replica's clock.
+  uint64_t replicas_until_ms = UINT64_MAX;  // Until when the reply waits for them, on the replicator's clock.
   VersionVector session;                    // The client's session. The write is ordered after it.
-  // If set, `operations` is ignored. The replica derives the operations from the conflict ledger.
+  // If set, `operations` is ignored. The replicator derives the operations from the conflict ledger.
   std::optional<ResolutionRequest> resolution_request = {};
-  // If set, the replica calls it at most once, when it is this proposal's turn, and replaces `operations` by
+  // If set, the replicator calls it at most once, when it is this proposal's turn, and replaces `operations` by
   // the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
-  // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replica::Undo.
+  // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replicator::Undo.
   // Consecutive such proposals of a group may share one event.
   bool is_undoable = false;
   // Its client learns the version, and may use it in a condition. So the write shares no event.
@@ -58,7 +58,7 @@ struct Proposal {
   std::shared_ptr<Pipeline> pipeline = nullptr;  // Null: its client waits for the answer.
   bool is_rescued = false;                       // A rescue makes it, and no client.
 
-  // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the replica
+  // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the replicator
   // knows the id, it then runs the write only if MayRunTwice.
   bool may_have_run_elsewhere = false;
   bool has_all_writes = false;  // RawNode sets it for `transact`; see Failover::HasAllWrites.

@@ -1,4 +1,4 @@
-// Encodes the replica's records, except for versions (record_codec.h) and the log (write_log.h).
+// Encodes the replicator's records, except for versions (record_codec.h) and the log (write_log.h).
 // docs/internals/on-disk-format.md specifies them. Any change of the bytes requires a new kFormatVersion.
 //
 // Decoding never trusts its input: anything that does not parse to the last byte is DATA_LOSS.
@@ -149,7 +149,7 @@ const VersionVector& GcWatermarkFor(absl::string_view key, const auto& watermark
   return IsElementKey(key) ? watermarks.gc_watermark : watermarks.key_gc_watermark;
 }
 
-// The replica's state, stored in the same batch as the changes that it describes.
+// The replicator's state, stored in the same batch as the changes that it describes.
 struct State : LocalState, DataState {};
 
 // A member, as known from its answers.

@@ -2,7 +2,7 @@
 //
 // A *floor record* is a system record that lists the final counters of finished incarnations. It is written
 // once and never replaced. No node's version vector covers the record without also covering its list
-// (Replica::Admit ensures this). So a session that covers the record need not repeat the list.
+// (Replicator::Admit ensures this). So a session that covers the record need not repeat the list.
 //
 // A plain value; pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_SESSION_FLOORS_H_

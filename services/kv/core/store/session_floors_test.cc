@@ -7,12 +7,12 @@
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/aging_cluster.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
-using testing::ReplicaTest;
+using testing::ReplicatorTest;
 
 KeyedVersion FloorRecordOf(const SessionFloors& floors, const Timestamp& timestamp,
                            const VersionVector& list) {
@@ -93,7 +93,7 @@ TEST_F(SessionFloorsTest, IgnoresInvalidRecords) {
 }
 
 // Otherwise the node would serve a short session although it lacks the writes that the session implies.
-TEST_F(ReplicaTest, AcceptsAFloorRecordOnlyTogetherWithTheWritesOfItsList) {
+TEST_F(ReplicatorTest, AcceptsAFloorRecordOnlyTogetherWithTheWritesOfItsList) {
   const Origin finished{"C", uint64_t{1} << 32};
   SyncMessage message = ValidMessage();
   Change(&message, [&](KeyedVersion* entry) {
@@ -102,13 +102,13 @@ TEST_F(ReplicaTest, AcceptsAFloorRecordOnlyTogetherWithTheWritesOfItsList) {
   EXPECT_EQ(SendToA(message), Refusal::kGap);
   message.to.Raise(finished, 4);
   EXPECT_EQ(SendToA(message), Refusal::kGap);
-  EXPECT_EQ(cluster_.replica(0).floors().size(), 0u);
+  EXPECT_EQ(cluster_.replicator(0).floors().size(), 0u);
   message.to.Raise(finished, 5);
   EXPECT_EQ(SendToA(message), Refusal::kNone);
-  EXPECT_EQ(cluster_.replica(0).floors().recorded(), (VersionVector{{finished, 5}}));
+  EXPECT_EQ(cluster_.replicator(0).floors().recorded(), (VersionVector{{finished, 5}}));
 }
 
-TEST_F(ReplicaTest, RejectsAnInvalidFloorRecord) {
+TEST_F(ReplicatorTest, RejectsAnInvalidFloorRecord) {
   SyncMessage message = ValidMessage();
   Change(&message, [](KeyedVersion* entry) { entry->key = std::string(kFloorKeyPrefix) + "B"; });
   EXPECT_EQ(SendToA(message), Refusal::kInvalid);
@@ -120,18 +120,18 @@ TEST(AgedClusterTest, SessionsStayShortAfterTwelveLostDisks) {
   testing::Cluster& cluster = aging.cluster();
   for (size_t lost = 1; lost <= 12; ++lost) {
     aging.LoseDisk(lost % kNodes);
-    const Replica& replica = cluster.replica(0);
-    EXPECT_LT(replica.floors().Shorten(replica.version_vector()).size(),
-              kNodes + ReplicaOptions().floor_entries_min)
+    const Replicator& replicator = cluster.replicator(0);
+    EXPECT_LT(replicator.floors().Shorten(replicator.version_vector()).size(),
+              kNodes + ReplicatorOptions().floor_entries_min)
         << "after " << lost << " lost disks";
   }
-  const VersionVector all = cluster.replica(0).version_vector();
-  const VersionVector session = cluster.replica(0).floors().Shorten(all);
+  const VersionVector all = cluster.replicator(0).version_vector();
+  const VersionVector session = cluster.replicator(0).floors().Shorten(all);
   EXPECT_EQ(all.size(), kNodes + 12);
   cluster.Stop(1);
   ASSERT_TRUE(cluster.Start(1).ok());
   for (testing::NodeIndex node = 0; node < kNodes; ++node)
-    EXPECT_TRUE(Agree(cluster.replica(node).floors().Expand(session), all)) << "at node " << node;
+    EXPECT_TRUE(Agree(cluster.replicator(node).floors().Expand(session), all)) << "at node " << node;
 }
 
 }  // namespace

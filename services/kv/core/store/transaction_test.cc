@@ -31,7 +31,7 @@ TEST_F(TransactionTest, IncrementsWithChangesOfTheExpiryStillAddUp) {
   for (const testing::NodeIndex node : {0, 1}) {
     EXPECT_EQ(Shown(node, "new"), "4 expiring");
     EXPECT_EQ(Shown(node, "kept"), "12");
-    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+    EXPECT_EQ(cluster_.replicator(node).ledger().size(), 0u);
   }
 }
 
@@ -105,7 +105,7 @@ class TakeTest : public TransactionTest {
     Settle();
     uint64_t size = 0;
     Read(1, [&](Transaction* t) { size = t->Open("q", Value::Kind::kList)->size(); });
-    EXPECT_EQ(cluster_.replica(0).ledger().open(), 1 - size) << "the job remains, or is in the ledger";
+    EXPECT_EQ(cluster_.replicator(0).ledger().open(), 1 - size) << "the job remains, or is in the ledger";
     return size;
   }
 };
@@ -141,7 +141,7 @@ TEST_F(TakeTest, IsOneDeletionForSubscribersAtEachNode) {
            }});
   Settle();
   for (const testing::NodeIndex node : {0, 1})
-    cluster_.Run(node, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
   Transact(0, {[](Transaction* t) {
              ReadJobs(t, 3);
              t->Delete("q");
@@ -165,7 +165,7 @@ TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
              ASSERT_TRUE(t->Increment("count", 1).ok());
              for (const char* key : {"deleted", "renewed"}) t->SetExpiry(key, 3 * kHourMs);
            }});
-  cluster_.Run(0, [](Replica* replica) { replica->key_changes()->set_has_events(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
   Settle();
   std::erase_if(recorder_.key_events, [](const auto& event) { return event.first == "other"; });
   const testing::Recorder::KeyEvents expected = {{"count", KeyEvent::Kind::kIncremented},
@@ -228,7 +228,7 @@ TEST_F(TransactionTest, AKeyThatIsUsedAgainTakesNoFurtherMemory) {
 }
 
 TEST_F(TransactionTest, ReadsWhileWritesAreRefused) {
-  cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(absl::ResourceExhaustedError("full")); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("full")); });
   Transact(0, {[](Transaction* t) { t->Find("a"); }});
   EXPECT_TRUE(recorder_.last_reply.ok());
   Transact(0, {[](Transaction* t) { t->Delete("a"); }});

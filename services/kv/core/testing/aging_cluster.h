@@ -1,4 +1,4 @@
-// For tests: three connected replicas that lose their disks, so that the cluster collects incarnations.
+// For tests: three connected replicators that lose their disks, so that the cluster collects incarnations.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_AGING_CLUSTER_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_AGING_CLUSTER_H_
 
@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/cluster.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv::testing {
 
@@ -31,7 +31,7 @@ class AgingCluster {
     Proposal proposal;
     proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "v"}}});
     proposal.request_id = absl::StrCat("0123456789abcdef-", writes_);
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     EXPECT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
     Deliver();
   }

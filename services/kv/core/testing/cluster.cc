@@ -43,8 +43,8 @@ uint64_t Cluster::WallMs(NodeIndex index) const {
 
 absl::Status Cluster::Start(NodeIndex index) {
   Node& node = nodes_[index];
-  LAMPPOST_CHECK(node.replica == nullptr, "the node is already running");
-  ReplicaOptions options;
+  LAMPPOST_CHECK(node.replicator == nullptr, "the node is already running");
+  ReplicatorOptions options;
   options.node_id = node.spec.node_id;
   options.cluster = node.spec.cluster;
   options.shape = node.spec.shape;
@@ -72,10 +72,10 @@ absl::Status Cluster::Start(NodeIndex index) {
   auto raw = RawNode::Open(std::move(options), node.disk.get());
   if (!raw.ok()) return raw.status();
   node.raw = *std::move(raw);
-  node.replica = node.raw->replica_.get();
-  Advance(node.replica->StartDelayMs(WallMs(index) * 1000));
+  node.replicator = node.raw->replicator_.get();
+  Advance(node.replicator->StartDelayMs(WallMs(index) * 1000));
   node.raw->Start({.now_us = [this] { return now_ms_ * 1000; }});
-  Run(index, [](Replica*) {});  // The first group reserves counters.
+  Run(index, [](Replicator*) {});  // The first group reserves counters.
   // If the other nodes have not noticed the end of the previous process yet, they do so now.
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
   Connect();
@@ -83,7 +83,7 @@ absl::Status Cluster::Start(NodeIndex index) {
 }
 
 void Cluster::Crash(NodeIndex index, Notice notice) {
-  nodes_[index].replica = nullptr;
+  nodes_[index].replicator = nullptr;
   nodes_[index].raw.reset();
   if (notice == Notice::kLater) return;
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
@@ -91,7 +91,7 @@ void Cluster::Crash(NodeIndex index, Notice notice) {
 
 void Cluster::Stop(NodeIndex index) {
   Node& node = nodes_[index];
-  if (node.replica == nullptr) return;
+  if (node.replicator == nullptr) return;
   const Output output = *node.raw->StageLast();
   LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
   observer_->OnCommitted(index, output, CrashPoint::kNone);
@@ -113,7 +113,7 @@ std::unique_ptr<MemoryStorage> Cluster::CopyDisk(NodeIndex index) const {
 }
 
 void Cluster::ExchangeDisk(NodeIndex index, std::unique_ptr<MemoryStorage> disk) {
-  LAMPPOST_CHECK(nodes_[index].replica == nullptr, "the node must be down while its disk is exchanged");
+  LAMPPOST_CHECK(nodes_[index].replicator == nullptr, "the node must be down while its disk is exchanged");
   nodes_[index].disk = std::move(disk);
 }
 
@@ -123,9 +123,9 @@ void Cluster::Tamper(NodeIndex index, const WriteBatch& batch) {
 
 void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
   Node& node = nodes_[index];
-  if (node.replica == nullptr) return;
+  if (node.replicator == nullptr) return;
   node.raw->Begin(WallMs(index) * 1000);
-  inputs(node.replica);
+  inputs(node.replicator);
   const Output output = *node.raw->Stage();
   if (crash == CrashPoint::kBeforeCommit) return Crash(index, Notice::kLater);
   LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
@@ -137,12 +137,12 @@ void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
 
 void Cluster::RunUntilIdle(NodeIndex index) {
   do {
-    Run(index, [](Replica*) {});
-  } while (IsUp(index) && replica(index).NextTimeoutMs() == 0);
+    Run(index, [](Replicator*) {});
+  } while (IsUp(index) && replicator(index).NextTimeoutMs() == 0);
 }
 
 bool Cluster::Follow(NodeIndex index, uint64_t remote) {
-  return nodes_[index].replica->clock()->Follow(remote);
+  return nodes_[index].replicator->clock()->Follow(remote);
 }
 
 // An answer arrives on a stream that the receiver has opened, so it is lost with the link.
@@ -163,13 +163,13 @@ void Cluster::Receive(NodeIndex index, const std::vector<Packet>& packets, Crash
     observer_->OnReceived(index, packet);
     taken.push_back(&packet);
   }
-  const auto receive_all = [&](Replica* replica) {
+  const auto receive_all = [&](Replicator* replicator) {
     for (const Packet* packet : taken) {
       if (!packet->IsAnswer()) {
         observer_->OnReceiving(*packet);
-        replica->Receive(packet->link, std::get<SyncMessage>(packet->body));
+        replicator->Receive(packet->link, std::get<SyncMessage>(packet->body));
       } else if (const auto peer = PeerOf(index, packet->from)) {
-        replica->ReceiveAnswer(*peer, std::get<SyncAnswer>(packet->body));
+        replicator->ReceiveAnswer(*peer, std::get<SyncAnswer>(packet->body));
       }
     }
   };
@@ -215,7 +215,7 @@ void Cluster::Send(Packet packet) {
 
 void Cluster::SendAll(NodeIndex index, const Output& output) {
   for (const OutgoingMessage& outgoing : output.messages) {
-    const NodeIndex to = Find(nodes_[index].replica->peers()[outgoing.peer].address());
+    const NodeIndex to = Find(nodes_[index].replicator->peers()[outgoing.peer].address());
     const auto link = links_.find({index, to});
     if (link == links_.end()) continue;
     Send({index, to, link->second, outgoing.message});
@@ -228,7 +228,7 @@ void Cluster::SendAll(NodeIndex index, const Output& output) {
 
 std::optional<PeerIndex> Cluster::PeerOf(NodeIndex node, NodeIndex peer) const {
   if (!IsUp(node)) return std::nullopt;
-  const std::vector<Peer>& peers = replica(node).peers();
+  const std::vector<Peer>& peers = replicator(node).peers();
   std::optional<PeerIndex> found;
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     if (peers[i].address() != nodes_[peer].spec.address) continue;
@@ -239,12 +239,12 @@ std::optional<PeerIndex> Cluster::PeerOf(NodeIndex node, NodeIndex peer) const {
 
 void Cluster::OpenLink(NodeIndex from, NodeIndex to) {
   const std::optional<PeerIndex> peer = PeerOf(from, to);
-  if (peer && replica(from).peers()[*peer].is_retired()) return CloseLink(from, to);
+  if (peer && replicator(from).peers()[*peer].is_retired()) return CloseLink(from, to);
   if (!peer || HasLink(from, to) || !IsUp(from) || !IsUp(to)) return;
   if (IsCut(from, to) || IsCut(to, from)) return;
   opener_[next_link_] = from;
   links_[{from, to}] = next_link_++;
-  Run(from, [&](Replica* replica) { replica->LinkUp(*peer); });
+  Run(from, [&](Replicator* replicator) { replicator->LinkUp(*peer); });
 }
 
 void Cluster::CloseLink(NodeIndex from, NodeIndex to) {
@@ -253,8 +253,8 @@ void Cluster::CloseLink(NodeIndex from, NodeIndex to) {
   const LinkId link = it->second;
   links_.erase(it);
   const std::optional<PeerIndex> peer = PeerOf(from, to);
-  if (peer) Run(from, [&](Replica* replica) { replica->LinkDown(*peer, "the connection is lost"); });
-  Run(to, [&](Replica* replica) { replica->InboundDown(link); });
+  if (peer) Run(from, [&](Replicator* replicator) { replicator->LinkDown(*peer, "the connection is lost"); });
+  Run(to, [&](Replicator* replicator) { replicator->InboundDown(link); });
 }
 
 void Cluster::Disconnect(NodeIndex a, NodeIndex b) {

@@ -1,4 +1,4 @@
-// For tests: a whole cluster of replicas in one thread, with stores in memory and a simulated clock.
+// For tests: a whole cluster of replicators in one thread, with stores in memory and a simulated clock.
 //
 // Nothing happens by itself. Messages stay on the wire until the test delivers, drops or repeats them, and
 // the time only changes with Advance. Each input forms a group of its own, unless the test combines several.
@@ -22,7 +22,7 @@
 
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/link_faults.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv::testing {
@@ -47,7 +47,7 @@ struct Tuning {
   uint64_t relay_ms = 1000;
   uint64_t repair_after_ms = 2000;
   uint64_t window_bytes = 4u << 20;
-  uint64_t full_sync_keys_min = ReplicaOptions().full_sync_keys_min;
+  uint64_t full_sync_keys_min = ReplicatorOptions().full_sync_keys_min;
   uint64_t chunk_bytes = 128u << 10;
   uint64_t live_gather_ms = 0;
   uint64_t live_gather_bytes = 128u << 10;
@@ -58,7 +58,7 @@ struct Tuning {
   size_t held_replies_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
-  uint64_t undo_group_bytes = ReplicaOptions().undo_group_bytes;
+  uint64_t undo_group_bytes = ReplicatorOptions().undo_group_bytes;
   uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 
@@ -97,9 +97,9 @@ class Observer {
   // Called after the commit of each group, before its output is sent. With kBeforeSend, the node crashes
   // instead of sending it.
   virtual void OnCommitted(NodeIndex node, const Output& output, CrashPoint crash) = 0;
-  // Called after a packet has advanced the node's clock, before the replica receives it.
+  // Called after a packet has advanced the node's clock, before the replicator receives it.
   virtual void OnReceived(NodeIndex node, const Packet& packet) = 0;
-  // Called within the group, just before the replica receives a message.
+  // Called within the group, just before the replicator receives a message.
   virtual void OnReceiving(const Packet& packet) {}
   // Called before a packet enters the wire or is lost. May set its vector_clock.
   virtual void OnSent(Packet* packet) {}
@@ -128,10 +128,10 @@ class Cluster {
   void SetClock(NodeIndex node, ClockKind clock) { nodes_[node].clock = clock; }
   void SetEviction(NodeIndex node, const EvictionOptions& options) { nodes_[node].eviction = options; }
 
-  // Processes. Start connects the node to all others that are up. Its errors are those of Replica::Open.
-  bool IsUp(NodeIndex node) const { return nodes_[node].replica != nullptr; }
-  const Replica& replica(NodeIndex node) const { return *nodes_[node].replica; }
-  uint64_t counter(NodeIndex node) const { return nodes_[node].replica->clock()->now(); }
+  // Processes. Start connects the node to all others that are up. Its errors are those of Replicator::Open.
+  bool IsUp(NodeIndex node) const { return nodes_[node].replicator != nullptr; }
+  const Replicator& replicator(NodeIndex node) const { return *nodes_[node].replicator; }
+  uint64_t counter(NodeIndex node) const { return nodes_[node].replicator->clock()->now(); }
   absl::Status Start(NodeIndex node);
   void Crash(NodeIndex node, Notice notice);
   // Shuts the node down in an orderly way, so that it gives reserved but unused counters back.
@@ -146,7 +146,7 @@ class Cluster {
   void Tamper(NodeIndex node, const WriteBatch& batch);
 
   // Runs one group with these inputs. Does nothing if the node is down.
-  using Inputs = std::function<void(Replica*)>;
+  using Inputs = std::function<void(Replicator*)>;
   void Run(NodeIndex node, const Inputs& inputs, CrashPoint crash = CrashPoint::kNone);
   // Delivers packets to the node, all in one group. Messages may arrive after their link is gone, but answers
   // are lost with it.
@@ -193,7 +193,7 @@ class Cluster {
     NodeSpec spec;
     std::unique_ptr<MemoryStorage> disk;
     std::unique_ptr<RawNode> raw;  // Null: down. Destroyed before the disk.
-    Replica* replica = nullptr;    // Its part.
+    Replicator* replicator = nullptr;    // Its part.
     ClockKind clock = ClockKind::kLogical;
     EvictionOptions eviction = {};
     int64_t wall_offset_ms = 0;

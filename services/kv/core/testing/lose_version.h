@@ -9,7 +9,7 @@
 
 namespace lamppost::kv::testing {
 
-// Returns the changes that remove the key's version, which must exist. Commit them while no replica has the
+// Returns the changes that remove the key's version, which must exist. Commit them while no replicator has the
 // store open.
 WriteBatch LoseVersion(const StoreReader& store, const std::string& key);
 

@@ -1,4 +1,4 @@
-// For tests of single parts of a replica: node A with the peers B and C.
+// For tests of single parts of a replicator: node A with the peers B and C.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_PARTS_FIXTURE_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_PARTS_FIXTURE_H_
 
@@ -13,7 +13,7 @@
 #include "services/kv/core/replication/local_node.h"
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/replication/merger.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/replication/writer.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/samples.h"
@@ -35,7 +35,7 @@ class PartsTest : public ::testing::Test {
     Commit();
   }
 
-  // Ends the group, as Replica does. Returns its output.
+  // Ends the group, as Replicator does. Returns its output.
   Output Commit() {
     collector_.CountExpiries();
     data_.WriteTo(&group_.output.batch);
@@ -67,8 +67,8 @@ class PartsTest : public ::testing::Test {
     return answer;
   }
 
-  ReplicaOptions options_ = [] {
-    ReplicaOptions options;
+  ReplicatorOptions options_ = [] {
+    ReplicatorOptions options;
     options.node_id = "A";
     options.peer_addresses = {"b", "c"};
     options.durability = Durability::kInterval;

@@ -452,11 +452,11 @@ void Script::Propose(NodeIndex node, Proposal proposal, CrashPoint crash) {
   proposal.id = next_proposal_++;
   if (session_ && cluster().Follow(node, session_->Max())) proposal.session = *session_;
   cluster().Run(
-      node, [&](Replica* replica) { replica->Propose(std::move(proposal)); }, crash);
+      node, [&](Replicator* replicator) { replicator->Propose(std::move(proposal)); }, crash);
 }
 
 bool Script::MayRead(NodeIndex node) {
-  return cluster().IsUp(node) && (!session_ || MayServe(cluster().replica(node).version_vector(), *session_));
+  return cluster().IsUp(node) && (!session_ || MayServe(cluster().replicator(node).version_vector(), *session_));
 }
 
 bool Script::Members(const Words& words) {
@@ -464,13 +464,13 @@ bool Script::Members(const Words& words) {
   const NodeSpec& named = cluster().spec(Node(words[3]));
   const Removal removal = words.size() > 4 && words[4] == "force" ? Removal::kForced : Removal::kIfAway;
   absl::Status refusal;
-  cluster().Run(Node(words[2]), [&](Replica* replica) {
-    auto proposal = words[1] == "add" ? replica->members().PlanAddition(named.node_id, named.address)
-                                      : replica->members().PlanRemoval(named.node_id, removal);
+  cluster().Run(Node(words[2]), [&](Replicator* replicator) {
+    auto proposal = words[1] == "add" ? replicator->members().PlanAddition(named.node_id, named.address)
+                                      : replicator->members().PlanRemoval(named.node_id, removal);
     refusal = proposal.status();
     if (!proposal.ok() || proposal->operations.empty()) return;
     proposal->id = next_proposal_++;
-    replica->Propose(*std::move(proposal));
+    replicator->Propose(*std::move(proposal));
   });
   if (!refusal.ok()) Print(absl::StrCat(words[2], " refuses: ", ErrorReason(refusal)));
   return true;
@@ -633,15 +633,15 @@ void Script::TickAll(uint64_t ms) {
 bool Script::IsSettled() const {
   for (NodeIndex node = 0; node < cluster_->size(); ++node) {
     if (!cluster_->IsUp(node)) continue;
-    const Replica& replica = cluster_->replica(node);
-    if (!replica.IsIncarnationDecided()) return false;
-    for (const Peer& peer : replica.peers()) {
+    const Replicator& replicator = cluster_->replicator(node);
+    if (!replicator.IsIncarnationDecided()) return false;
+    for (const Peer& peer : replicator.peers()) {
       if (!peer.is_retired() && peer.link().state() == LinkState::kDown && IsReachable(node, peer))
         return false;
       if (!peer.link().IsUp()) continue;
       if (peer.link().state() != LinkState::kLive && peer.link().state() != LinkState::kRefused) return false;
       if (peer.link().state() == LinkState::kLive &&
-          !Agree(peer.report().version_vector, replica.version_vector()))
+          !Agree(peer.report().version_vector, replicator.version_vector()))
         return false;
     }
   }
@@ -694,7 +694,7 @@ bool Script::Inspect(const Words& words) {
     Print(absl::StrCat(words[1], " is behind the session"));
     return true;
   }
-  if (session_) session_->RaiseAll(cluster().replica(Node(words[1])).LastWrites());
+  if (session_) session_->RaiseAll(cluster().replicator(Node(words[1])).LastWrites());
   const auto contents = Dump(cluster().disk(Node(words[1])), Tombstones::kIncluded);
   const auto it = contents.find(Unescaped(words[2]));
   OnRead(Node(words[1]), Unescaped(words[2]), it == contents.end() ? nullptr : &it->second);

@@ -1,4 +1,4 @@
-// For tests: reads a replica's store and checks that its records agree.
+// For tests: reads a replicator's store and checks that its records agree.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_STORE_AUDIT_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_STORE_AUDIT_H_
 
@@ -21,7 +21,7 @@ std::map<std::string, Version> Dump(const StoreReader& store, Tombstones tombsto
 // ones. Returns the first difference, or an empty string.
 std::string Audit(const StoreReader& store);
 
-// Returns the dictionary for the records in a batch of a replica, from the state in that batch.
+// Returns the dictionary for the records in a batch of a replicator, from the state in that batch.
 Dictionary DictionaryOf(const WriteBatch& batch);
 
 }  // namespace lamppost::kv::testing

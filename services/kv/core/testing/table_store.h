@@ -19,7 +19,7 @@ namespace lamppost::kv::testing {
 // A limit that the log of no test reaches.
 inline constexpr uint64_t kLargeLogBytes = uint64_t{1} << 30;
 
-// Stores versions and the state as a replica does. Its version vector stays empty.
+// Stores versions and the state as a replicator does. Its version vector stays empty.
 struct TableStore {
   explicit TableStore(uint64_t log_bytes_max = kLargeLogBytes) : table(&storage, &state, log_bytes_max) {
     Commit();

@@ -172,7 +172,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
     lines.push_back(absl::StrCat(spec.address, " warns: ", text));
   if (!output.damage.ok())
     lines.push_back(absl::StrCat(spec.address, " is damaged: ", output.damage.message()));
-  RecordDecoder decoder(&cluster.replica(node).data_state().dictionary);
+  RecordDecoder decoder(&cluster.replicator(node).data_state().dictionary);
   std::map<std::string, std::string> changes;  // By key.
   for (const WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != Space::kData) continue;
@@ -192,7 +192,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
   }
   for (const OutgoingMessage& outgoing : output.messages) {
     if (detail == Detail::kEssential && !IsEssential(outgoing.message)) continue;
-    const std::string& to = cluster.replica(node).peers()[outgoing.peer].address();
+    const std::string& to = cluster.replicator(node).peers()[outgoing.peer].address();
     lines.push_back(absl::StrCat(spec.address, "->", to, " ",
                                  Describe(outgoing.message, cluster.spec(cluster.Find(to)).node_id)));
   }
@@ -210,23 +210,23 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
 std::string DescribeNode(const Cluster& cluster, NodeIndex node) {
   const std::string& address = cluster.spec(node).address;
   if (!cluster.IsUp(node)) return absl::StrCat(address, " is down");
-  const Replica& replica = cluster.replica(node);
-  const State& state = replica.state();
+  const Replicator& replicator = cluster.replicator(node);
+  const State& state = replicator.state();
   std::string text =
-      absl::StrCat(address, " ", replica.IsIncarnationDecided() ? ToString(replica.me()) : "undecided",
-                   " has ", Braced(replica.version_vector()), ", ", state.keys, " keys, ", state.tombstones,
-                   " tombstones, stable ", replica.Stable(), replica.Converged() ? ", converged" : "");
+      absl::StrCat(address, " ", replicator.IsIncarnationDecided() ? ToString(replicator.me()) : "undecided",
+                   " has ", Braced(replicator.version_vector()), ", ", state.keys, " keys, ", state.tombstones,
+                   " tombstones, stable ", replicator.Stable(), replicator.Converged() ? ", converged" : "");
   if (state.removed) absl::StrAppend(&text, ", removed");
   if (!state.gc_watermark.empty()) absl::StrAppend(&text, ", collected up to ", Braced(state.gc_watermark));
-  if (replica.IsFilling()) {
+  if (replicator.IsFilling()) {
     absl::StrAppend(&text, ", filling");
   }
   for (const StabilityBlocker& blocker :
-       state.tombstones > 0 ? replica.members().StabilityBlockers() : std::vector<StabilityBlocker>()) {
+       state.tombstones > 0 ? replicator.members().StabilityBlockers() : std::vector<StabilityBlocker>()) {
     absl::StrAppend(&text, "; blocked by ", blocker.address.empty() ? "itself" : blocker.address, ": it ",
                     blocker.detail);
   }
-  for (const Peer& peer : replica.peers()) {
+  for (const Peer& peer : replicator.peers()) {
     absl::StrAppend(&text, "; ", peer.address(), " ",
                     peer.is_retired() ? "retired" : NameOf(peer.link().state()));
     if (!peer.link().detail().empty()) absl::StrAppend(&text, " (", peer.link().detail(), ")");

@@ -1,4 +1,4 @@
-// For tests: describes the output and the state of replicas as text, for golden scripts and for replays of
+// For tests: describes the output and the state of replicators as text, for golden scripts and for replays of
 // failing seeds.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_TRACE_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_TRACE_H_

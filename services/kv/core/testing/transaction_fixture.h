@@ -1,4 +1,4 @@
-// For tests: two replicas that run transactions.
+// For tests: two replicators that run transactions.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_TRANSACTION_FIXTURE_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_TRANSACTION_FIXTURE_H_
 
@@ -9,14 +9,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/transaction.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv::testing {
 
-class TransactionTest : public ReplicaTest {
+class TransactionTest : public ReplicatorTest {
  protected:
-  using ReplicaTest::ReplicaTest;
+  using ReplicatorTest::ReplicatorTest;
   using Steps = std::function<void(Transaction*)>;
   static constexpr uint64_t kHourMs = 3'600'000;
 
@@ -26,7 +26,7 @@ class TransactionTest : public ReplicaTest {
 
   // Runs the transactions in one group. Peers receive them at the next Settle.
   void Transact(NodeIndex node, const std::vector<Steps>& transactions) {
-    cluster_.Run(node, [&](Replica* replica) {
+    cluster_.Run(node, [&](Replicator* replicator) {
       for (const Steps& steps : transactions) {
         Proposal proposal;
         proposal.is_undoable = true;
@@ -34,7 +34,7 @@ class TransactionTest : public ReplicaTest {
           steps(transaction);
           return transaction->TakeOperations(Limits().value_bytes_max);
         };
-        replica->Propose(std::move(proposal));
+        replicator->Propose(std::move(proposal));
       }
     });
   }

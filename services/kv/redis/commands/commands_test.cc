@@ -1,4 +1,4 @@
-// Runs commands in the transactions of a replica, without a thread or a socket. Replies are written in RESP2,
+// Runs commands in the transactions of a replicator, without a thread or a socket. Replies are written in RESP2,
 // with a space in place of each line end.
 
 #include <gtest/gtest.h>
@@ -47,7 +47,7 @@ class CommandTest : public testing::TransactionTest {
       if (!operations.ok()) bytes = "-" + ErrorText(operations.status());
       return operations;
     };
-    cluster_.Run(0, [&](Replica* replica) { replica->Propose(std::move(proposal)); });
+    cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(std::move(proposal)); });
     return std::string(absl::StripAsciiWhitespace(absl::StrReplaceAll(bytes, {{"\r\n", " "}})));
   }
 
@@ -116,9 +116,9 @@ TEST_F(CommandTest, HyperLogLogs) {
 
 TEST_F(CommandTest, PfCountAndARedundantPfAddWriteNothing) {
   Expect({{"PFADD h a", ":1"}});
-  const Hash128 before = cluster_.replica(0).data_state().hash.Total();
+  const Hash128 before = cluster_.replicator(0).data_state().hash.Total();
   Expect({{"PFADD h a", ":0"}, {"PFADD h", ":0"}, {"PFCOUNT h", ":1"}});
-  EXPECT_TRUE(cluster_.replica(0).data_state().hash.Total() == before);
+  EXPECT_TRUE(cluster_.replicator(0).data_state().hash.Total() == before);
 }
 
 TEST_F(CommandTest, AKeyExpiresAtItsTime) {
@@ -220,10 +220,10 @@ TEST_F(CommandTest, ACommandCanFailAtAnyMomentWithoutEffect) {
                                        "FLUSHALL"}) {
     memory_bytes_max_ = UINT64_MAX;
     Answer({"FLUSHALL", "SADD s a b", "ZADD z 1 a 2 c", "RPUSH l 1 2", "XADD x * f v", "SET k v"});
-    const Hash128 before = cluster_.replica(0).data_state().hash.Total();
+    const Hash128 before = cluster_.replicator(0).data_state().hash.Total();
     for (memory_bytes_max_ = 0; absl::StrContains(Answer({line, "PING"}), "--memory-bytes-max");
          memory_bytes_max_ += 64)
-      ASSERT_TRUE(cluster_.replica(0).data_state().hash.Total() == before) << line;
+      ASSERT_TRUE(cluster_.replicator(0).data_state().hash.Total() == before) << line;
     EXPECT_GT(memory_bytes_max_, 0u) << line;
   }
 }

@@ -14,7 +14,7 @@
 namespace lamppost::kv::redis {
 namespace {
 
-// A shutdown waits this long for replicas to confirm the outstanding replies.
+// A shutdown waits this long for the replica to confirm the outstanding replies.
 constexpr uint64_t kHeldAtStopMs = 1000;
 
 // Returns at least the time since the kernel has established a connection on which nothing has been sent. The

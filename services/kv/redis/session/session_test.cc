@@ -63,8 +63,8 @@ class SessionTest : public ::testing::TestWithParam<bool> {
 
   static TestNode::Settings Settings() {
     TestNode::Settings settings;
-    settings.replica.node_id = "A";
-    settings.replica.cluster = "c";
+    settings.replicator.node_id = "A";
+    settings.replicator.cluster = "c";
     return settings;
   }
 

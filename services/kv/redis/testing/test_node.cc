@@ -59,7 +59,7 @@ bool SkipValue(absl::string_view* bytes) {
 }
 
 TestNode::TestNode(Settings settings, Storage* storage)
-    : node_(RawNode::Open(settings.replica, storage).value()),
+    : node_(RawNode::Open(settings.replicator, storage).value()),
       driver_(DriverOptionsOf(settings, &hub_), node_.get(), storage, this),
       hub_(PortOptionsOf(settings, &driver_, storage),
            [this](uint64_t /*delay_ms*/, std::function<void()> work) { Post(std::move(work)); }) {
@@ -79,7 +79,7 @@ void TestNode::Link(TestNode* a, TestNode* b) {
 }
 
 void TestNode::Send(PeerIndex peer, SyncMessage message) {
-  message.reached_at = node_->replica().options().peer_addresses[peer];
+  message.reached_at = node_->replicator().options().peer_addresses[peer];
   peer_->Post([message = std::move(message)](RawNode* node) {
     Follow(node, message.clock);
     node->Receive(/*link=*/1, message);

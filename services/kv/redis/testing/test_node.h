@@ -1,4 +1,4 @@
-// For tests: a replica, its driver and its Redis port with their real threads, but without sockets or gRPC.
+// For tests: a replicator, its driver and its Redis port with their real threads, but without sockets or gRPC.
 //
 // The calling thread takes the place of the server's thread. Only the shortest timers fire, at the next Turn.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_TESTING_TEST_NODE_H_
@@ -30,7 +30,7 @@ bool SkipValue(absl::string_view* bytes);
 class TestNode : private Outbox {
  public:
   struct Settings {
-    ReplicaOptions replica;
+    ReplicatorOptions replicator;
     DriverOptions driver;
     Options port;                       // The node sets its driver and its store.
     std::function<void()> after_group;  // Runs on the driver's thread. May be empty.

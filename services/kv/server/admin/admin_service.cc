@@ -195,7 +195,7 @@ grpc::ServerUnaryReactor* AdminServiceImpl::Explain(Context* context, const Byte
     if (!status.ok()) return Call::Fail(std::move(call), status);
     auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
     PostCall(node_context_->driver(), pending, [pending](RawNode* node) {
-      ExplainStability(node->replica(), pending->call->response());
+      ExplainStability(node->replicator(), pending->call->response());
       Call::Answer(std::move(pending->call));
     });
   };

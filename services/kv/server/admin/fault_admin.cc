@@ -71,21 +71,21 @@ absl::Status CheckShape(const v1::LinkFault& message) {
 
 // Checks that this node has a link to the other node, or to the witness.
 absl::Status CheckLink(const RawNode& node, const std::string& to) {
-  const Replica& replica = node.replica();
-  if (to == replica.me().node_id) {
+  const Replicator& replicator = node.replicator();
+  if (to == replicator.me().node_id) {
     return InvalidInput(reasons::kLinkToSelf, absl::StrCat("node ", to, " has no link to itself"));
   }
-  const bool is_peer = std::any_of(replica.peers().begin(), replica.peers().end(), [&](const Peer& peer) {
+  const bool is_peer = std::any_of(replicator.peers().begin(), replicator.peers().end(), [&](const Peer& peer) {
     return !peer.is_retired() && !to.empty() && peer.node_id() == to;
   });
   if (is_peer) return absl::OkStatus();
   if (to == FaultyOutbox::kWitness) {
     if (node.failover() != nullptr && !node.failover()->state().witness.url.empty()) return absl::OkStatus();
     return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
-                     absl::StrCat("node ", replica.me().node_id, " has no witness"));
+                     absl::StrCat("node ", replicator.me().node_id, " has no witness"));
   }
   return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
-                   absl::StrCat("node ", replica.me().node_id, " has no link to a node '", to, "'"));
+                   absl::StrCat("node ", replicator.me().node_id, " has no link to a node '", to, "'"));
 }
 
 }  // namespace

@@ -50,7 +50,7 @@ class RecordWaiter : public WriteWaiter {
   std::unique_ptr<Call> call_;
 };
 
-// Writes a proposal that the replica has accepted, and answers the call. Answers it at once if the proposal
+// Writes a proposal that the replicator has accepted, and answers the call. Answers it at once if the proposal
 // has no operations. Driver thread only.
 template <typename Call>
 void Write(Driver* driver, absl::StatusOr<Proposal> proposal, std::unique_ptr<Call> call) {
@@ -191,25 +191,25 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
       });
 }
 
-void FillMembers(const Replica& replica, uint64_t now_ms, uint64_t now_unix_ms,
+void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_unix_ms,
                  v1::ListMembersResponse* response) {
   v1::Member* self = response->add_members();
-  self->set_node_id(replica.me().node_id);
-  self->set_state(replica.local_state().removed ? v1::MEMBER_STATE_REMOVED
-                                                : StateOf(replica.members().RecordOf(replica.me().node_id)));
+  self->set_node_id(replicator.me().node_id);
+  self->set_state(replicator.local_state().removed ? v1::MEMBER_STATE_REMOVED
+                                                : StateOf(replicator.members().RecordOf(replicator.me().node_id)));
   self->set_self(true);
-  for (const Peer& peer : replica.peers()) {
+  for (const Peer& peer : replicator.peers()) {
     if (peer.is_retired()) continue;
     v1::Member* member = response->add_members();
     member->set_node_id(peer.node_id());
     member->set_address(peer.address());
-    member->set_state(StateOf(replica.members().RecordOf(peer.node_id())));
+    member->set_state(StateOf(replicator.members().RecordOf(peer.node_id())));
     if (!peer.has_answered()) continue;
     ToProto(now_unix_ms - std::min(now_unix_ms, now_ms - peer.last_answer_ms()),
             member->mutable_last_answer());
   }
-  for (const auto& [node_id, recorded] : replica.members().records()) {
-    if (recorded.record.state != MemberState::kRemoved || node_id == replica.me().node_id) continue;
+  for (const auto& [node_id, recorded] : replicator.members().records()) {
+    if (recorded.record.state != MemberState::kRemoved || node_id == replicator.me().node_id) continue;
     v1::Member* member = response->add_members();
     member->set_node_id(node_id);
     member->set_address(recorded.record.address);
@@ -224,7 +224,7 @@ void FillMembers(const Replica& replica, uint64_t now_ms, uint64_t now_unix_ms,
 void MemberAdmin::List(std::unique_ptr<ListCall> call) {
   auto pending = std::make_shared<PendingCall<ListCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [pending](RawNode* node) {
-    FillMembers(node->replica(), MonotonicMs(), UnixMs(), pending->call->response());
+    FillMembers(node->replicator(), MonotonicMs(), UnixMs(), pending->call->response());
     ListCall::Answer(std::move(pending->call));
   });
 }
@@ -267,7 +267,7 @@ void MemberAdmin::ReportUnknown(std::unique_ptr<AddCall> call, const std::string
                                 const absl::Status& why) {
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [pending, address, why](RawNode* node) {
-    const absl::Status room = node->replica().members().CheckRoomFor(address);
+    const absl::Status room = node->replicator().members().CheckRoomFor(address);
     AddCall::Fail(std::move(pending->call), room.ok() ? IdentityUnknown(address, why) : room);
   });
 }
@@ -280,10 +280,10 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const NodeIdentity& foun
   member->set_state(v1::MEMBER_STATE_MEMBER);
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending, found, address](RawNode* node) {
-    absl::StatusOr<Proposal> proposal = node->replica().members().PlanAddition(found.node_id, address);
-    const absl::Status shape = CheckShape(found, node->replica().options().shape);
+    absl::StatusOr<Proposal> proposal = node->replicator().members().PlanAddition(found.node_id, address);
+    const absl::Status shape = CheckShape(found, node->replicator().options().shape);
     if (proposal.ok() && !shape.ok()) proposal = shape;
-    const absl::Status contents = CheckContents(found, node->replica().cluster_id());
+    const absl::Status contents = CheckContents(found, node->replicator().cluster_id());
     if (proposal.ok() && !contents.ok()) proposal = contents;
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });
@@ -297,7 +297,7 @@ void MemberAdmin::Remove(std::unique_ptr<RemoveCall> call) {
   PostCall(node_context_->driver(), pending, [this, pending](RawNode* node) {
     const v1::RemoveMemberRequest& request = pending->call->request();
     const Removal removal = request.force() ? Removal::kForced : Removal::kIfAway;
-    absl::StatusOr<Proposal> proposal = node->replica().members().PlanRemoval(request.node_id(), removal);
+    absl::StatusOr<Proposal> proposal = node->replicator().members().PlanRemoval(request.node_id(), removal);
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });
 }

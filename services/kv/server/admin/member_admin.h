@@ -13,7 +13,7 @@
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
 #include "services/common/address.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/server/call_context.h"
 
@@ -41,8 +41,8 @@ absl::Status CheckCertified(const grpc::ClientContext& context, const std::strin
 void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
                        absl::Time deadline, std::function<void(absl::StatusOr<NodeIdentity>)> done);
 
-// Lists the members by node id. now_ms: the replica's time; now_unix_ms: the wall clock.
-void FillMembers(const Replica& replica, uint64_t now_ms, uint64_t now_unix_ms,
+// Lists the members by node id. now_ms: the replicator's time; now_unix_ms: the wall clock.
+void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_unix_ms,
                  v1::ListMembersResponse* response);
 
 struct MemberAdminOptions {
@@ -51,7 +51,7 @@ struct MemberAdminOptions {
 };
 
 // Implements ListMembers, AddMember and RemoveMember. AddMember first asks the new node for its identity.
-// Then the replica decides (core/replication/membership.h). Thread-safe.
+// Then the replicator decides (core/replication/membership.h). Thread-safe.
 class MemberAdmin {
  public:
   using ListCall = RawCall<v1::ListMembersRequest, v1::ListMembersResponse>;

@@ -54,12 +54,12 @@ std::string TraceErrorOf(const absl::Status& error) {
 
 PairTracer::PairTracer(const RawNode* node)
     : clock_(*node->clock()),
-      replica_(node->replica()),
+      replicator_(node->replicator()),
       failover_(*node->failover()),
       primary_(failover_.status().primary),
       detail_(failover_.status().detail),
       claim_(ClaimOf(failover_.status())),
-      written_counter_(replica_.last_written_counter()) {}
+      written_counter_(replicator_.last_written_counter()) {}
 
 v1::TraceEvent PairTracer::Note(v1::TraceEventKind kind) const {
   v1::TraceEvent note;
@@ -133,11 +133,11 @@ void PairTracer::AddConfirmations(Notes* notes) {
 }
 
 void PairTracer::AddWait(const std::vector<TracePoint>& points, Notes* notes) {
-  const uint64_t before = std::exchange(written_counter_, replica_.last_written_counter());
+  const uint64_t before = std::exchange(written_counter_, replicator_.last_written_counter());
   if (written_counter_ == before || written_counter_ <= failover_.confirmed_counter()) return;
   v1::TraceEvent& note = notes->emplace_back(Note(v1::TRACE_EVENT_KIND_WAIT));
   note.set_write_counter(written_counter_);
-  for (const Peer& peer : replica_.peers()) {
+  for (const Peer& peer : replicator_.peers()) {
     if (!peer.is_retired()) note.set_peer(peer.node_id());
   }
   for (const TracePoint& point : points) {

@@ -33,32 +33,32 @@ absl::Status RefuseSnapshotForNow(const char* reason, absl::string_view why) {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reason, NoSnapshot(why), 250);
 }
 
-absl::Status CheckComplete(const Replica& replica, const Driver& driver) {
+absl::Status CheckComplete(const Replicator& replicator, const Driver& driver) {
   const NodeState state = driver.state();
-  if (replica.IsFilling()) return CheckReady(Readiness::kFilling);
+  if (replicator.IsFilling()) return CheckReady(Readiness::kFilling);
   // These nodes may hold writes that exist nowhere else.
   if (state == NodeState::kRemoved || state == NodeState::kDuplicate) return absl::OkStatus();
   if (absl::Status status = CheckState(state, Need::kValues); !status.ok()) return status;
   // After a force, the node's data is all that the pair has. That can be nothing, or a part of a copy.
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->witness && pair->witness->is_forced) return absl::OkStatus();
-  VersionVector received = replica.UnfinishedParts();
-  received.RaiseAll(replica.version_vector());
+  VersionVector received = replicator.UnfinishedParts();
+  received.RaiseAll(replicator.version_vector());
   // Knowing one peer is not enough, because it may be just as empty.
-  std::set<std::string> known = {replica.options().node_id};
+  std::set<std::string> known = {replicator.options().node_id};
   for (const auto& [origin, counter] : received) {
-    if (!replica.members().IsRemoved(origin.node_id)) known.insert(origin.node_id);
+    if (!replicator.members().IsRemoved(origin.node_id)) known.insert(origin.node_id);
   }
-  if (known.size() >= replica.member_count() || replica.Converged()) return absl::OkStatus();
+  if (known.size() >= replicator.member_count() || replicator.Converged()) return absl::OkStatus();
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
                             NoSnapshot("it has never received the data of all peers"), 1000);
 }
 
-absl::Status CheckCondition(v1::SnapshotCondition condition, const Replica& replica, const Driver& driver) {
+absl::Status CheckCondition(v1::SnapshotCondition condition, const Replicator& replicator, const Driver& driver) {
   if (condition == v1::SNAPSHOT_CONDITION_NONE) return absl::OkStatus();
-  absl::Status status = CheckComplete(replica, driver);
+  absl::Status status = CheckComplete(replicator, driver);
   if (condition == v1::SNAPSHOT_CONDITION_CONFIRMED) return status;
-  status.Update(CheckNotOutdated(replica, driver));
+  status.Update(CheckNotOutdated(replicator, driver));
   if (!status.ok()) return status;
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->freshness == Freshness::kAsking)
@@ -67,20 +67,20 @@ absl::Status CheckCondition(v1::SnapshotCondition condition, const Replica& repl
   const bool serves = driver.state() == NodeState::kServing && (!pair || !pair->primary.empty());
   if (condition == v1::SNAPSHOT_CONDITION_SERVING && !serves)
     return RefuseSnapshotForNow(reasons::kNoPrimary,
-                                absl::StrCat(replica.options().node_id, " does not serve"));
+                                absl::StrCat(replicator.options().node_id, " does not serve"));
   return absl::OkStatus();
 }
 
 // Whether an undo is running, and will end without the help of an operator.
-bool IsUndoProceeding(const Replica& replica) {
-  return replica.IsUndoing() && replica.NextTimeoutMs() == 0;
+bool IsUndoProceeding(const Replicator& replicator) {
+  return replicator.IsUndoing() && replicator.NextTimeoutMs() == 0;
 }
 
 // Returns how long a call waits from now on for its unconfirmed writes, or nothing if they will be confirmed
 // or undone without the help of an operator or of an absent node. A primary that can do neither stops
 // executing.
-std::optional<absl::Duration> PatienceOf(const Replica& replica, const Route& route) {
-  if (IsUndoProceeding(replica)) return std::nullopt;
+std::optional<absl::Duration> PatienceOf(const Replicator& replicator, const Route& route) {
+  if (IsUndoProceeding(replicator)) return std::nullopt;
   if (route.kind == Route::Kind::kWait) return kStreamSessionWaitMax;  // So that a client gets the reason.
   if (route.kind == Route::Kind::kRefuse) return absl::ZeroDuration();
   return std::nullopt;
@@ -88,12 +88,12 @@ std::optional<absl::Duration> PatienceOf(const Replica& replica, const Route& ro
 
 }  // namespace
 
-absl::Status CheckNotOutdated(const Replica& replica, const Driver& driver) {
-  if (replica.local_state().removed) {
+absl::Status CheckNotOutdated(const Replicator& replicator, const Driver& driver) {
+  if (replicator.local_state().removed) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
                      NoSnapshot("it was removed from the cluster, so its data is old"));
   }
-  if (ErrorReason(replica.WriteRefusal().value_or(absl::OkStatus())) == reasons::kDuplicateNodeId)
+  if (ErrorReason(replicator.WriteRefusal().value_or(absl::OkStatus())) == reasons::kDuplicateNodeId)
     return RefuseSnapshotForNow(reasons::kDuplicateNodeId, "another process has its node id");
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->freshness == Freshness::kOutdated)
@@ -130,7 +130,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void PostStep() {
     auto call = std::make_shared<QueuedCall>(this);
     node_context_->driver()->PostBetweenGroups(
-        [call](const Replica& replica) { std::exchange(call->stream, nullptr)->Step(replica); });
+        [call](const Replicator& replicator) { std::exchange(call->stream, nullptr)->Step(replicator); });
   }
 
   void Fail(const absl::Status& status) { lifecycle_.Close(status); }
@@ -197,7 +197,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   struct Taken {
     std::unique_ptr<SnapshotWriter> writer;
     uint64_t last_counter;  // Later writes of the node have greater ones.
-    uint64_t undos;         // As in Replica.
+    uint64_t undos;         // As in Replicator.
   };
 
   void AwaitSession() {
@@ -210,18 +210,18 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   }
 
   // Runs on the driver's thread until the call has a confirmed snapshot. gRPC's threads do the rest.
-  void Step(const Replica& replica) {
-    if (taken_ && taken_->undos != replica.undos()) taken_.reset();
+  void Step(const Replicator& replicator) {
+    if (taken_ && taken_->undos != replicator.undos()) taken_.reset();
     const bool is_as_is = request_.condition() == v1::SNAPSHOT_CONDITION_NONE;
-    if (!taken_ && !(is_as_is ? IsUndoProceeding(replica) : replica.IsUndoing())) {
-      const absl::Status status = CheckCondition(request_.condition(), replica, *node_context_->driver());
+    if (!taken_ && !(is_as_is ? IsUndoProceeding(replicator) : replicator.IsUndoing())) {
+      const absl::Status status = CheckCondition(request_.condition(), replicator, *node_context_->driver());
       if (!status.ok()) return Fail(status);
-      taken_ = Take(replica);
+      taken_ = Take(replicator);
     }
-    if (taken_ && (is_as_is || taken_->last_counter < replica.FirstUnconfirmed())) return BeginSending();
+    if (taken_ && (is_as_is || taken_->last_counter < replicator.FirstUnconfirmed())) return BeginSending();
     if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
     const std::optional<absl::Duration> patience =
-        PatienceOf(replica, node_context_->driver()->route().route());
+        PatienceOf(replicator, node_context_->driver()->route().route());
     const absl::Time now = absl::Now();
     refusal_due_ = patience ? std::min(refusal_due_, now + *patience) : absl::InfiniteFuture();
     if (now >= refusal_due_)
@@ -230,15 +230,15 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     if (!calls_->Postpone(this)) Fail(ShuttingDown());
   }
 
-  Taken Take(const Replica& replica) const {
+  Taken Take(const Replicator& replicator) const {
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
-    header.node_id = replica.me().node_id;
+    header.node_id = replicator.me().node_id;
     header.created_unix_ms = UnixMs();
-    header.state = replica.state();
+    header.state = replicator.state();
     header.users = calls_->options_.users();
     return {std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot()),
-            replica.version_vector().Max(), replica.undos()};
+            replicator.version_vector().Max(), replicator.undos()};
   }
 
   void BeginSending() {

@@ -21,7 +21,7 @@ class SnapshotStream;
 // Fails if the node knows that it lacks acknowledged writes, or that it gets no new ones. A restore takes the
 // newest backup, so such a node must not save one. FAILED_PRECONDITION: NODE_REMOVED. UNAVAILABLE:
 // DUPLICATE_NODE_ID, WRITES_MISSING. Driver thread only.
-absl::Status CheckNotOutdated(const Replica& replica, const Driver& driver);
+absl::Status CheckNotOutdated(const Replicator& replicator, const Driver& driver);
 
 struct SnapshotCallsOptions {
   std::string cluster;
@@ -39,7 +39,7 @@ struct SnapshotCallsOptions {
 
 // Implements AdminService.Snapshot: sends a snapshot file while reads and writes continue.
 //
-// The driver's thread takes the snapshot between two groups, when the store matches the replica's state
+// The driver's thread takes the snapshot between two groups, when the store matches the replicator's state
 // exactly. gRPC's threads then read the snapshot message by message, each after the previous message has been
 // sent, so a slow reader costs no memory.
 //

@@ -109,12 +109,12 @@ class KeyCount : public SnapshotSink {
 class SnapshotCallTest : public ::testing::Test {
  protected:
   void Start(SnapshotCallsOptions options = {}) {
-    ReplicaOptions replica_options;
-    replica_options.node_id = "A";
-    replica_options.cluster = "test";
-    replica_options.boot_id = 1;
-    replica_options.log_bytes_max = 0;  // KeepsOldValues counts all values in the store.
-    node_ = RawNode::Open(replica_options, &storage_).value();
+    ReplicatorOptions replicator_options;
+    replicator_options.node_id = "A";
+    replicator_options.cluster = "test";
+    replicator_options.boot_id = 1;
+    replicator_options.log_bytes_max = 0;  // KeepsOldValues counts all values in the store.
+    node_ = RawNode::Open(replicator_options, &storage_).value();
     driver_ = std::make_unique<Driver>(DriverOptions(), node_.get(), &storage_, &outbox_);
     node_context_ = std::make_unique<NodeContext>("A", node_->clock(), driver_.get());
     options.cluster = "test";

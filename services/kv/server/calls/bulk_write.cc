@@ -111,7 +111,7 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   if (!proposal.ok()) return proposal.status();
   proposal->pipeline = pipeline_;
   if (absl::Status status = node_context_->CheckWritableAfter(proposal->session); !status.ok()) return status;
-  // The replica would reject it too late to keep the following batches from overtaking it.
+  // The replicator would reject it too late to keep the following batches from overtaking it.
   const auto committed = node_context_->driver()->published()->Now().committed;
   if (absl::Status status = CheckSession(*proposal, *committed); !status.ok()) return status;
   if (absl::Status status = node_context_->CheckReadable(Need::kKeys); !status.ok() && proposal->ReadsKeys())

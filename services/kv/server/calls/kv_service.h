@@ -54,7 +54,7 @@ class KvServiceImpl : public RawKvService {
   // Prepares the answer to a Status call on a thread that may read the store. The returned
   // function fills in the answer on the driver's thread, within a group.
   using StatusFn =
-      std::function<std::function<void(const Replica&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
+      std::function<std::function<void(const Replicator&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
 
@@ -297,7 +297,7 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
   return proposal;
 }
 
-// Handles a unary write: converts the request into a proposal, and answers the call when the replica has
+// Handles a unary write: converts the request into a proposal, and answers the call when the replicator has
 // applied it. A write first waits for its session if it reads its keys, or if the clock has not followed the
 // session. A large write fails instead, because the session gate does not limit the bytes of waiting calls.
 template <typename Request, typename Response>

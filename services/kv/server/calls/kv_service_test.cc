@@ -370,7 +370,7 @@ class QueuedScansTest : public ::testing::Test {
   }
 
   void StartServer() {
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.cluster = "test";
     options.boot_id = 1;

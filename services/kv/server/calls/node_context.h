@@ -12,7 +12,7 @@
 #include "absl/status/status.h"
 #include "lamppost/kv/v1/types.pb.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/driver.h"
@@ -72,7 +72,7 @@ class NodeContext : public CallContext {
   absl::Status CheckRole(const Request& request) const {
     return !is_witness_ || WitnessServes(request) ? absl::OkStatus() : NodeIsWitness();
   }
-  // Whether the replica receives the message. Driver thread only.
+  // Whether the replicator receives the message. Driver thread only.
   template <typename Message>
   bool Admits(const Message& message) {
     return ingress_ == nullptr || ingress_->Admits(message);

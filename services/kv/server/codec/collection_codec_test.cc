@@ -53,7 +53,7 @@ class CollectionCallsTest : public testing::TransactionTest {
     absl::StatusOr<Proposal> proposal =
         ReadProposal(request, Limits(), absl::InfiniteFuture(), /*is_repeated=*/false);
     if (!proposal.ok()) return ErrorReason(proposal.status());
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(*proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(*proposal); });
     return ErrorReason(recorder_.last_reply.status());
   }
   std::string Write(const std::string& operation, NodeIndex node = 0) {
@@ -97,7 +97,7 @@ class CollectionCallsTest : public testing::TransactionTest {
   std::vector<v1::WatchResponse> Watch() {
     SharedFeed feed{ChangeFeedOptions()};
     feed.Join(1, {}, {});
-    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), cluster_.replica(0).LastWrites(), {}));
+    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), cluster_.replicator(0).LastWrites(), {}));
     std::vector<v1::WatchResponse> messages;
     while (feed.IsInRound()) {
       auto events = feed.Next();

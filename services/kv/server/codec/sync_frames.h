@@ -1,7 +1,7 @@
 // Carries Syncs of any size over a link, in requests of a limited size.
 //
 // A small Sync is one request. A larger one sends its entries ahead, in *frames*, and ends with a request
-// that has all other fields. The receiver keeps the entries in memory, so the replica gets the whole Sync, or
+// that has all other fields. The receiver keeps the entries in memory, so the replicator gets the whole Sync, or
 // nothing if the link breaks.
 //
 // The entries are encoded and decoded in *parts*, each of which fills one or several frames. So neither node
@@ -76,14 +76,14 @@ class SyncEncoder {
   };
 
   const FrameSizes sizes_;
-  // For entries that still exist, so the backlog of the replica limits the memory. The oldest first.
+  // For entries that still exist, so the backlog of the replicator limits the memory. The oldest first.
   std::deque<Encoded> encoded_;
 };
 
 // Turns the requests of one link back into Syncs.
 class FrameReader {
  public:
-  // memory_bytes_max: as in ReplicaOptions.
+  // memory_bytes_max: as in ReplicatorOptions.
   explicit FrameReader(uint64_t memory_bytes_max = 0)
       : memory_bytes_max_(memory_bytes_max == 0 ? UINT64_MAX : memory_bytes_max) {}
 

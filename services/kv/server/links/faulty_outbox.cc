@@ -84,7 +84,7 @@ Fate FaultyOutbox::FateOf(const std::string& to, const Message& message) {
 }
 
 void FaultyOutbox::Send(PeerIndex peer, SyncMessage message) {
-  const Peer& receiver = replica_->peers()[peer];
+  const Peer& receiver = replicator_->peers()[peer];
   const Fate fate = FateOf(receiver.node_id(), message);
   for (const uint64_t delay_ms : fate.delays_ms) {
     Hold(receiver.node_id(), delay_ms, HeldMessage{peer, receiver.link().up_since_ms(), message});
@@ -97,7 +97,7 @@ void FaultyOutbox::SendAnswer(const OutgoingAnswer& outgoing) {
 }
 
 void FaultyOutbox::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
-  const std::string& to = replica_->peers()[peer].node_id();
+  const std::string& to = replicator_->peers()[peer].node_id();
   const Fate fate = FateOf(to, heartbeat);
   for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, OutgoingHeartbeat{peer, heartbeat});
 }
@@ -105,7 +105,7 @@ void FaultyOutbox::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
 // No fault has an empty destination.
 void FaultyOutbox::CallWitness(const WitnessCall& call) {
   const bool is_name_taken = std::ranges::any_of(
-      replica_->peers(), [](const Peer& peer) { return !peer.is_retired() && peer.node_id() == kWitness; });
+      replicator_->peers(), [](const Peer& peer) { return !peer.is_retired() && peer.node_id() == kWitness; });
   const std::string to = is_name_taken ? "" : kWitness;
   const Fate fate = FateOf(to, call);
   for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, call);
@@ -122,7 +122,7 @@ void FaultyOutbox::Deliver(Held held) {
     return next_->SendHeartbeat(outgoing->peer, std::move(outgoing->heartbeat));
   if (const auto* call = std::get_if<WitnessCall>(&held)) return next_->CallWitness(*call);
   auto& message = std::get<HeldMessage>(held);
-  const Peer& peer = replica_->peers()[message.peer];
+  const Peer& peer = replicator_->peers()[message.peer];
   if (peer.link().up_since_ms() == message.linked_ms && peer.link().state() != LinkState::kDown) {
     next_->Send(message.peer, std::move(message.message));
   }

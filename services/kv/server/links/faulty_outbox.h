@@ -17,7 +17,7 @@
 
 #include "services/kv/core/failover/witness.h"
 #include "services/kv/core/replication/link_faults.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 
@@ -25,7 +25,7 @@ namespace lamppost::kv {
 
 class FaultyOutbox : public Outbox, public Ingress {
  public:
-  // The maximum number of held messages. Further messages that should be held are dropped. The replica's
+  // The maximum number of held messages. Further messages that should be held are dropped. The replicator's
   // windows also limit the messages with data.
   static constexpr size_t kHeldMax = 20000;
   // The destination that stands for the witness, unless a peer has this id.
@@ -33,10 +33,10 @@ class FaultyOutbox : public Outbox, public Ingress {
 
   using MarkFn = std::function<void(TracePoint)>;
 
-  // replica and `next` must outlive this object. `next`: receives the messages that are sent. mark: called
+  // replicator and `next` must outlive this object. `next`: receives the messages that are sent. mark: called
   // for each affected message of a traced node.
-  FaultyOutbox(uint64_t seed, const Replica* replica, Outbox* next, MarkFn mark)
-      : faults_(seed), replica_(replica), next_(next), mark_(std::move(mark)) {}
+  FaultyOutbox(uint64_t seed, const Replicator* replicator, Outbox* next, MarkFn mark)
+      : faults_(seed), replicator_(replicator), next_(next), mark_(std::move(mark)) {}
 
   // The number of affected messages since the fault was set.
   struct Counts {
@@ -105,7 +105,7 @@ class FaultyOutbox : public Outbox, public Ingress {
   void ForwardEnded(uint64_t now_ms);
 
   LinkFaults faults_;
-  const Replica* const replica_;
+  const Replicator* const replicator_;
   Outbox* const next_;
   const MarkFn mark_;
   std::map<std::string, Counts> counts_;

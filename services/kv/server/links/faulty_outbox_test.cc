@@ -80,13 +80,13 @@ class NullObserver : public testing::Observer {
   void OnReceived(testing::NodeIndex, const testing::Packet&) override {}
 };
 
-// The outbox of A, whose replica has received answers from B and C.
+// The outbox of A, whose replicator has received answers from B and C.
 class FaultyOutboxTest : public ::testing::Test {
  protected:
   FaultyOutboxTest() : cluster_(testing::FullMesh({"A", "B", "C"}), testing::Tuning(), &observer_) {
     for (testing::NodeIndex node = 0; node < 3; ++node) EXPECT_TRUE(cluster_.Start(node).ok());
     for (int round = 0; round < 20; ++round) ExchangeMessages();
-    outbox_ = std::make_unique<FaultyOutbox>(7, &cluster_.replica(0), &links_, [this](TracePoint mark) {
+    outbox_ = std::make_unique<FaultyOutbox>(7, &cluster_.replicator(0), &links_, [this](TracePoint mark) {
       trace_points_.push_back(std::move(mark));
     });
   }
@@ -102,7 +102,7 @@ class FaultyOutboxTest : public ::testing::Test {
   }
 
   PeerIndex PeerAt(const std::string& node_id) {
-    const std::vector<Peer>& peers = cluster_.replica(0).peers();
+    const std::vector<Peer>& peers = cluster_.replicator(0).peers();
     for (PeerIndex peer = 0; peer < peers.size(); ++peer) {
       if (peers[peer].node_id() == node_id) return peer;
     }

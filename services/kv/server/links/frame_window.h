@@ -15,7 +15,7 @@
 
 namespace lamppost::kv {
 
-// How often a link tells the replica of frames and receipts. Each time costs the driver a group.
+// How often a link tells the replicator of frames and receipts. Each time costs the driver a group.
 inline constexpr uint64_t kFrameReportMs = 100;
 
 class FrameWindow {

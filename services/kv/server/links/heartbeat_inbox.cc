@@ -58,7 +58,7 @@ void HeartbeatInbox::Deliver(RawNode* node) {
     absl::MutexLock lock(&mutex_);
     waiting.swap(waiting_);
   }
-  const std::vector<Peer>& peers = node->replica().peers();
+  const std::vector<Peer>& peers = node->replicator().peers();
   protections_.resize(peers.size());
   for (Received& received : waiting) {
     for (PeerIndex i = 0; i < peers.size(); ++i) {

@@ -416,7 +416,7 @@ bool PeerLink::IsOver() {
   return shutdown_ && (stream_ == nullptr || stream_->ended());
 }
 
-// If a removed member is added again, it gets a new link once the replica has processed the end of the old
+// If a removed member is added again, it gets a new link once the replicator has processed the end of the old
 // link. The removal and the addition may both have happened since the last call.
 void PeerLinks::UpdateLink(PeerIndex index, const Peer& peer) {
   Slot& slot = slots_[index];

@@ -1,4 +1,4 @@
-// The outgoing replication links: one stream to each peer, reopened with back-off. The replica's window
+// The outgoing replication links: one stream to each peer, reopened with back-off. The replicator's window
 // limits the messages in flight, and so the queues here.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
@@ -60,7 +60,7 @@ class PeerLink {
 
   // Opens a stream if there is none and the back-off has passed.
   void Poll(uint64_t now_ms);
-  // Sends the message on the present stream. Drops it if there is none, as the replica expects.
+  // Sends the message on the present stream. Drops it if there is none, as the replicator expects.
   void Send(FrameWriter message);
   void SendHeartbeat(const Heartbeat& heartbeat);
   const HeartbeatLink& heartbeats() const { return heartbeats_; }
@@ -74,7 +74,7 @@ class PeerLink {
       const std::shared_ptr<grpc::ChannelCredentials>& credentials) const;
   // Ends the stream and opens no more.
   void Shutdown();
-  // True after a Shutdown once the replica has processed the end of the stream. A new link to the peer may
+  // True after a Shutdown once the replicator has processed the end of the stream. A new link to the peer may
   // then begin.
   bool IsOver();
 
@@ -128,7 +128,7 @@ class PeerLinks {
 
   // Opens links to new peers and ends those to retired ones. The order of the peers never changes.
   void Poll(const std::vector<Peer>& peers, uint64_t now_ms);
-  // Drops the message if there is no link to the peer, as the replica expects.
+  // Drops the message if there is no link to the peer, as the replicator expects.
   void Send(PeerIndex peer, SyncMessage message);
   void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
   // As in PeerLink.

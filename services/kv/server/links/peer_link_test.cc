@@ -73,7 +73,7 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   const std::string target = absl::StrCat("127.0.0.1:", port);
 
   MemoryStorage storage;
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.node_id = "A";
   options.cluster = "test";
   options.boot_id = 1;

@@ -145,15 +145,15 @@ class InboundStream : public SyncReactor {
 
   // The next message is read once the driver has taken this one.
   void Deliver(RawNode* node) {
-    // Without TLS, a client can open this stream, too. The replica rejects its message.
-    const bool is_member = node->replica().members().CheckSender(message_) == Refusal::kNone;
+    // Without TLS, a client can open this stream, too. The replicator rejects its message.
+    const bool is_member = node->replicator().members().CheckSender(message_) == Refusal::kNone;
     const bool moves_clock = is_member || !LeadsTooFar(message_.clock.counter);
     if (moves_clock) {
       if (absl::Status status = node_context_->CheckJump(message_.clock.counter, &service_->jumps_);
           !status.ok())
         return Close(status);
     }
-    if (!frames_ && is_member) frames_.emplace(node->replica().options().memory_bytes_max);
+    if (!frames_ && is_member) frames_.emplace(node->replicator().options().memory_bytes_max);
     const SyncMessage message = std::move(message_);
     Read();
     if (!node_context_->Admits(message)) return;

@@ -111,7 +111,7 @@ absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context,
   *out = MessageBytes(response);
   return node_context_->driver()->PostCall([this, request = std::move(request)](RawNode* node) {
     const std::string& sender = request.clock().node_id();
-    if (node->replica().members().IsKnown(sender)) on_receive_(of_peers_[sender] = request);
+    if (node->replicator().members().IsKnown(sender)) on_receive_(of_peers_[sender] = request);
   });
 }
 

@@ -28,7 +28,7 @@ constexpr uint64_t kNotableCatchUpBytes = uint64_t{1} << 20;
 constexpr uint64_t kStallMs = 2000;
 constexpr uint64_t kConflictWindowMs = 60'000;
 
-// During a large command, a primary and its replicas exchange only the heartbeats of the fail-over. Without
+// During a large command, a primary and its replica exchange only the heartbeats of the fail-over. Without
 // them, one of the two would leave the in-sync set.
 bool HasHeartbeats(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
   const v1::PairStatus& pair = status.pair();

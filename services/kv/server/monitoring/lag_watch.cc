@@ -32,11 +32,11 @@ absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& fro
   return writes_max;
 }
 
-void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
+void LagWatch::Update(const Replicator& replicator, uint64_t now_ms) {
   absl::MutexLock lock(&mutex_);
-  last_writes_ = replica.LastWrites();
-  const std::vector<Peer>& peers = replica.peers();
-  const Hash128 hash = replica.data_state().hash.Total();
+  last_writes_ = replicator.LastWrites();
+  const std::vector<Peer>& peers = replicator.peers();
+  const Hash128 hash = replicator.data_state().hash.Total();
   peers_.resize(peers.size());
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const Peer& peer = peers[i];
@@ -45,16 +45,16 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
     });
     // The peer's version vector also rises without writes, and equal contents lack nothing.
     const bool has_same_data = peer.report().content_hash == hash && !peer.report().is_recounting &&
-                               replica.data_state().recounts == 0;
+                               replicator.data_state().recounts == 0;
     peers_[i].lead.Update(now_ms, peer.report().version_vector, [&](const VersionVector& version_vector) {
-      return has_same_data || version_vector.IsCoveredBy(replica.version_vector());
+      return has_same_data || version_vector.IsCoveredBy(replicator.version_vector());
     });
     peers_[i].version_vector = peer.has_answered() && !peer.is_retired()
                                    ? std::make_optional(peer.report().version_vector)
                                    : std::nullopt;
   }
-  const uint64_t stable = replica.Stable();
-  stable_.Update(now_ms, replica.data_state().max_write,
+  const uint64_t stable = replicator.Stable();
+  stable_.Update(now_ms, replicator.data_state().max_write,
                  [stable](uint64_t counter) { return counter <= stable; });
 }
 

@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
@@ -75,9 +75,9 @@ class LagWatch {
   static constexpr size_t kWritesMax = 10'000;
 
   // Records all version vectors. Driver thread only. More frequent calls give more precise times.
-  void Update(const Replica& replica, uint64_t now_ms);
+  void Update(const Replicator& replicator, uint64_t now_ms);
 
-  // Returns the lags of replica.peers() in order, as of the latest Update. Reads the store, so do not call it
+  // Returns the lags of replicator.peers() in order, as of the latest Update. Reads the store, so do not call it
   // on the driver's thread.
   std::vector<PeerLag> PeerLags(const Store& store) const;
   // As PeerLags, without `writes` and without reading the store.

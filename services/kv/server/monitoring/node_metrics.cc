@@ -30,12 +30,12 @@ double Seconds(uint64_t ms) {
 
 // Adds a family with one series for each peer for which `value` returns a number.
 template <typename Value>
-void AddOfPeers(const ReplicaFacts& replica, MetricType type, const char* name, const char* help, Value value,
+void AddOfPeers(const ReplicatorFacts& replicator, MetricType type, const char* name, const char* help, Value value,
                 MetricFamilies* families) {
   MetricFamilyBuilder family(type, name, help);
-  for (int i = 0; i < replica.status.peers_size(); ++i) {
-    const v1::PeerStatus& peer = replica.status.peers(i);
-    const std::optional<double> number = value(peer, replica.peers[static_cast<size_t>(i)]);
+  for (int i = 0; i < replicator.status.peers_size(); ++i) {
+    const v1::PeerStatus& peer = replicator.status.peers(i);
+    const std::optional<double> number = value(peer, replicator.peers[static_cast<size_t>(i)]);
     if (number) family.Add(*number, {{"peer", NameOf(peer)}});
   }
   family.MoveTo(families);
@@ -72,84 +72,84 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
            static_cast<double>(status.link_faults()));
 }
 
-void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
+void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
   MetricFamilyBuilder states(MetricType::Gauge, "lamppost_kv_peer_state",
                              "1 for the current state of the link to the peer.");
-  for (const v1::PeerStatus& peer : replica.status.peers()) {
+  for (const v1::PeerStatus& peer : replicator.status.peers()) {
     states.AddOneOf(EnumWord(peer.state()), {"down", "probing", "live", "catching_up", "refused", "silent"},
                     "state", {{"peer", NameOf(peer)}});
   }
   states.MoveTo(families);
   MetricFamilyBuilder health(MetricType::Gauge, "lamppost_kv_peer_health",
                              "1 for the current health of the node and the peer.");
-  for (const v1::PeerStatus& peer : replica.status.peers()) {
+  for (const v1::PeerStatus& peer : replicator.status.peers()) {
     health.AddOneOf(EnumWord(peer.health()), {"in_sync", "behind", "diverged", "unreachable"}, "health",
                     {{"peer", NameOf(peer)}});
   }
   health.MoveTo(families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_given_up",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_given_up",
       "1 while the node cleans up without waiting for the absent peer.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(peer.given_up() ? 1 : 0); }, families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
       "Time since the last answer of the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_last_answer_ms() ? Number(Seconds(peer.last_answer_ms())) : Number();
       },
       families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_lag_entries",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_lag_entries",
       "Keys whose current version the peer lacks, up to 10,000; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_lag_writes() ? Number(static_cast<double>(peer.lag_writes())) : Number();
       },
       families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_lag_counters",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_lag_counters",
       "Largest difference of counters between this node and the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_last_answer_ms() ? Number(static_cast<double>(peer.lag())) : Number();
       },
       families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
       "How long the peer has lacked data that this node has.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(peer.lag_ms())); }, families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
       "How far the peer's wall clock is at least ahead of this node's; negative if it is behind.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return Number(static_cast<double>(peer.clock_offset_ms()) / 1000);
       },
       families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_peer_window_used_bytes",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_window_used_bytes",
       "Data sent to the peer and not acknowledged yet.",
       [](const v1::PeerStatus&, const PeerFacts& facts) {
         return Number(static_cast<double>(facts.window_used_bytes));
       },
       families);
   AddGauge(families, "lamppost_kv_peer_window_bytes", "Limit of unacknowledged data.",
-           static_cast<double>(replica.window_bytes));
+           static_cast<double>(replicator.window_bytes));
 }
 
-void AddRepairs(const ReplicaFacts& replica, MetricFamilies* families) {
+void AddRepairs(const ReplicatorFacts& replicator, MetricFamilies* families) {
   AddOfPeers(
-      replica, MetricType::Counter, "lamppost_kv_catch_up_sent_bytes_total",
+      replicator, MetricType::Counter, "lamppost_kv_catch_up_sent_bytes_total",
       "Keys and values that the peer had missed and received later.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return Number(static_cast<double>(peer.catch_up_bytes_sent()));
       },
       families);
   AddOfPeers(
-      replica, MetricType::Counter, "lamppost_kv_full_syncs_sent_total", "Full Syncs sent to the peer.",
+      replicator, MetricType::Counter, "lamppost_kv_full_syncs_sent_total", "Full Syncs sent to the peer.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return Number(static_cast<double>(peer.full_syncs_sent()));
       },
       families);
   AddOfPeers(
-      replica, MetricType::Gauge, "lamppost_kv_divergent_buckets",
+      replicator, MetricType::Gauge, "lamppost_kv_divergent_buckets",
       "Buckets of the content hash, of 64, that differ from the peer's although the version vectors are "
       "equal.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
@@ -157,7 +157,7 @@ void AddRepairs(const ReplicaFacts& replica, MetricFamilies* families) {
       },
       families);
   AddOfPeers(
-      replica, MetricType::Counter, "lamppost_kv_repaired_buckets_total",
+      replicator, MetricType::Counter, "lamppost_kv_repaired_buckets_total",
       "Buckets sent to the peer for repair.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return Number(static_cast<double>(peer.repaired_buckets()));
@@ -183,15 +183,15 @@ void AddVersionVector(const v1::StatusResponse& status, MetricFamilies* families
   version_vector.MoveTo(families);
 }
 
-void AddStability(const ReplicaFacts& replica, MetricFamilies* families) {
-  const v1::StatusResponse& status = replica.status;
-  const uint64_t behind = replica.max_write - std::min(replica.max_write, status.stable());
+void AddStability(const ReplicatorFacts& replicator, MetricFamilies* families) {
+  const v1::StatusResponse& status = replicator.status;
+  const uint64_t behind = replicator.max_write - std::min(replicator.max_write, status.stable());
   AddGauge(families, "lamppost_kv_latest_write", "Highest counter of a write known to this node.",
-           static_cast<double>(replica.max_write));
+           static_cast<double>(replicator.max_write));
   AddGauge(families, "lamppost_kv_stable", "Counter up to which all writes are durable at every member.",
            static_cast<double>(status.stable()));
   AddGauge(families, "lamppost_kv_stable_lag_seconds",
-           "How long a member has lacked durable data that this node has.", Seconds(replica.stable_lag_ms));
+           "How long a member has lacked durable data that this node has.", Seconds(replicator.stable_lag_ms));
   MetricFamilyBuilder blocked_by(
       MetricType::Gauge, "lamppost_kv_stable_blocked_by",
       "Counters between the stable counter and the latest write, for the node that blocks it.");
@@ -204,23 +204,23 @@ void AddStability(const ReplicaFacts& replica, MetricFamilies* families) {
            static_cast<double>(status.gc_watermark()));
 }
 
-void AddConflicts(const ReplicaFacts& replica, MetricFamilies* families) {
-  const v1::StatusResponse& status = replica.status;
+void AddConflicts(const ReplicatorFacts& replicator, MetricFamilies* families) {
+  const v1::StatusResponse& status = replicator.status;
   AddCounter(families, "lamppost_kv_conflicts_total", "Concurrent writes detected by this node.",
              static_cast<double>(status.conflicts()));
   AddGauge(families, "lamppost_kv_ledger_entries", "Entries of the conflict ledger.",
            static_cast<double>(status.ledger_entries()));
   AddGauge(families, "lamppost_kv_ledger_entries_max", "Limit of entries in the conflict ledger.",
-           static_cast<double>(replica.ledger_entries_max));
+           static_cast<double>(replicator.ledger_entries_max));
   AddGauge(families, "lamppost_kv_ledger_open", "Unresolved conflicts.",
            static_cast<double>(status.ledger_open()));
   AddGauge(families, "lamppost_kv_ledger_dropped",
            "Estimated number of entries that the full ledger has dropped.",
            static_cast<double>(status.ledger_dropped()));
   AddGauge(families, "lamppost_kv_ledger_bytes", "Keys and values in the conflict ledger.",
-           static_cast<double>(replica.ledger_bytes));
+           static_cast<double>(replicator.ledger_bytes));
   AddGauge(families, "lamppost_kv_ledger_max_bytes", "Limit of keys and values in the conflict ledger.",
-           static_cast<double>(replica.ledger_bytes_max));
+           static_cast<double>(replicator.ledger_bytes_max));
 }
 
 void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
@@ -281,19 +281,19 @@ void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
       "Rate to which RocksDB slows down writes; 0 if it does not.", facts.delayed_write_bytes_per_second);
 }
 
-void AddReplica(const ReplicaFacts& replica, MetricFamilies* families) {
-  AddState(replica.status, families);
-  AddPeers(replica, families);
-  AddRepairs(replica, families);
-  AddVersionVector(replica.status, families);
-  AddStability(replica, families);
-  AddConflicts(replica, families);
-  if (replica.status.has_pair()) AddPrimary(replica.status, families);
-  AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other replicas.",
-           static_cast<double>(replica.held_replies));
-  AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other replicas.",
-           static_cast<double>(replica.held_replies_max));
-  AddRocksDb(replica.rocksdb, families);
+void AddReplica(const ReplicatorFacts& replicator, MetricFamilies* families) {
+  AddState(replicator.status, families);
+  AddPeers(replicator, families);
+  AddRepairs(replicator, families);
+  AddVersionVector(replicator.status, families);
+  AddStability(replicator, families);
+  AddConflicts(replicator, families);
+  if (replicator.status.has_pair()) AddPrimary(replicator.status, families);
+  AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other members.",
+           static_cast<double>(replicator.held_replies));
+  AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other members.",
+           static_cast<double>(replicator.held_replies_max));
+  AddRocksDb(replicator.rocksdb, families);
 }
 
 void AddCommits(const ServerFacts& server, MetricFamilies* families) {
@@ -337,42 +337,42 @@ void AddQueues(const ServerFacts& server, MetricFamilies* families) {
 
 }  // namespace
 
-MetricFamilies NodeFamilies(const ReplicaFacts* replica, const ServerFacts& server) {
+MetricFamilies NodeFamilies(const ReplicatorFacts* replicator, const ServerFacts& server) {
   MetricFamilies families;
-  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", replica != nullptr ? 1 : 0);
+  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", replicator != nullptr ? 1 : 0);
   AddCommits(server, &families);
   AddQueues(server, &families);
-  if (replica != nullptr) AddReplica(*replica, &families);
+  if (replicator != nullptr) AddReplica(*replicator, &families);
   return families;
 }
 
 NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
     : parts_(std::move(parts)),
       options_(options),
-      coalesced_request_([this](CoalescedRequest<ReplicaFacts>::AnswerFn answer) {
+      coalesced_request_([this](CoalescedRequest<ReplicatorFacts>::AnswerFn answer) {
         const auto query = [this, answer = std::move(answer),
-                            fill_status = parts_.status()](const Replica& replica) {
-          ReplicaFacts facts = FactsOf(replica);
-          fill_status(replica, &facts.status);
+                            fill_status = parts_.status()](const Replicator& replicator) {
+          ReplicatorFacts facts = FactsOf(replicator);
+          fill_status(replicator, &facts.status);
           answer(std::move(facts));
         };
         // Further scrapes wait for this answer, so it must come even if too many queries wait.
         if (!parts_.driver->PostQuery(query).ok())
-          parts_.driver->Post([query](RawNode* node) { query(node->replica()); });
+          parts_.driver->Post([query](RawNode* node) { query(node->replicator()); });
       }) {}
 
-ReplicaFacts NodeMetrics::FactsOf(const Replica& replica) const {
-  ReplicaFacts facts;
-  facts.window_bytes = replica.options().window_bytes;
-  facts.max_write = replica.data_state().max_write;
+ReplicatorFacts NodeMetrics::FactsOf(const Replicator& replicator) const {
+  ReplicatorFacts facts;
+  facts.window_bytes = replicator.options().window_bytes;
+  facts.max_write = replicator.data_state().max_write;
   facts.stable_lag_ms = parts_.lag->StableLagMs();
-  facts.held_replies = replica.held_replies().size();
-  facts.held_replies_max = replica.options().held_replies_max;
-  facts.ledger_bytes = replica.ledger().bytes();
-  facts.ledger_bytes_max = replica.ledger().limits().bytes_max;
-  facts.ledger_entries_max = replica.ledger().limits().entries_max;
+  facts.held_replies = replicator.held_replies().size();
+  facts.held_replies_max = replicator.options().held_replies_max;
+  facts.ledger_bytes = replicator.ledger().bytes();
+  facts.ledger_bytes_max = replicator.ledger().limits().bytes_max;
+  facts.ledger_entries_max = replicator.ledger().limits().entries_max;
   facts.rocksdb = parts_.rocksdb();
-  for (const Peer& peer : replica.peers()) {
+  for (const Peer& peer : replicator.peers()) {
     if (!peer.is_retired()) facts.peers.push_back({peer.link().window().bytes()});
   }
   return facts;
@@ -399,7 +399,7 @@ ServerFacts NodeMetrics::Server() const {
 }
 
 MetricFamilies NodeMetrics::Collect() const {
-  const std::optional<ReplicaFacts> facts = coalesced_request_.Await(options_.driver_timeout);
+  const std::optional<ReplicatorFacts> facts = coalesced_request_.Await(options_.driver_timeout);
   return NodeFamilies(facts ? &*facts : nullptr, Server());
 }
 

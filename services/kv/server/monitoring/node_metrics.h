@@ -12,7 +12,7 @@
 
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/monitoring/lag_watch.h"
 #include "services/server/coalesced_request.h"
@@ -26,7 +26,7 @@ struct PeerFacts {
 };
 
 // The measurements that need the driver's thread.
-struct ReplicaFacts {
+struct ReplicatorFacts {
   v1::StatusResponse status;
   std::vector<PeerFacts> peers;  // In the order of the status's peers.
   uint64_t window_bytes = 0;     // The limit of window_used_bytes for each peer.
@@ -61,9 +61,9 @@ struct ServerFacts {
   uint64_t bulk_bytes_max = 0;
 };
 
-// Converts the measurements into metrics, which docs/reference/metrics.md lists. replica: null if the
+// Converts the measurements into metrics, which docs/reference/metrics.md lists. replicator: null if the
 // driver's thread has not answered; the result then lacks its metrics. Pure.
-MetricFamilies NodeFamilies(const ReplicaFacts* replica, const ServerFacts& server);
+MetricFamilies NodeFamilies(const ReplicatorFacts* replicator, const ServerFacts& server);
 
 struct NodeMetricsOptions {
   // How long to wait for the driver's thread. Prometheus itself waits ten seconds by default.
@@ -76,7 +76,7 @@ struct NodeMetricsParts {
   const LagWatch* lag = nullptr;
   // Prepares the answer to KvService.Status on any thread. The returned function fills in the answer on the
   // driver's thread.
-  std::function<std::function<void(const Replica&, v1::StatusResponse*)>()> status;
+  std::function<std::function<void(const Replicator&, v1::StatusResponse*)>()> status;
   // Returns measurements of the store. Called on the driver's thread.
   std::function<RocksDbFacts()> rocksdb;
   // Fills in the numbers of watches and bulk writes. Called on any thread.
@@ -94,12 +94,12 @@ class NodeMetrics : public prometheus::Collectable {
 
  private:
   // Everything but the status.
-  ReplicaFacts FactsOf(const Replica& replica) const;
+  ReplicatorFacts FactsOf(const Replicator& replicator) const;
   ServerFacts Server() const;
 
   const NodeMetricsParts parts_;
   const NodeMetricsOptions options_;
-  mutable CoalescedRequest<ReplicaFacts> coalesced_request_;
+  mutable CoalescedRequest<ReplicatorFacts> coalesced_request_;
 };
 
 }  // namespace lamppost::kv

@@ -36,13 +36,13 @@ class NodeFamiliesTest : public ::testing::Test {
     status()->mutable_peers(1)->set_lag_ms(60'000);
   }
 
-  v1::StatusResponse* status() { return &replica_.status; }
+  v1::StatusResponse* status() { return &replicator_.status; }
   v1::PeerStatus* AddPeer(const std::string& id, const std::string& address, v1::PeerState state) {
     v1::PeerStatus* const peer = status()->add_peers();
     peer->set_node_id(id);
     peer->set_address(address);
     peer->set_state(state);
-    replica_.peers.push_back({});
+    replicator_.peers.push_back({});
     return peer;
   }
   void AddVersionVectorEntry(const std::string& node, uint64_t incarnation, uint64_t counter) {
@@ -51,9 +51,9 @@ class NodeFamiliesTest : public ::testing::Test {
     entry->mutable_origin()->set_incarnation(incarnation);
     entry->set_counter(counter);
   }
-  std::string Text() const { return TextOf(NodeFamilies(&replica_, server_)); }
+  std::string Text() const { return TextOf(NodeFamilies(&replicator_, server_)); }
 
-  ReplicaFacts replica_;
+  ReplicatorFacts replicator_;
   ServerFacts server_;
 };
 
@@ -101,7 +101,7 @@ TEST_F(NodeFamiliesTest, VersionVectorShowsTheLatestIncarnationOfUpTo64Nodes) {
 }
 
 TEST_F(NodeFamiliesTest, ReportsThePeersThatBlockTheStableCounter) {
-  replica_.max_write = 100;
+  replicator_.max_write = 100;
   status()->set_stable(40);
   status()->add_blocked_by()->set_node_id("C");
   status()->add_blocked_by()->set_address("http://10.0.0.3:8002");
@@ -131,7 +131,7 @@ TEST_F(NodeFamiliesTest, ReportsServerMetricsWithoutTheDriver) {
 
 TEST_F(NodeFamiliesTest, EachFamilyHasAUniqueNameAndAHelpText) {
   std::set<std::string> names;
-  for (const prometheus::MetricFamily& family : NodeFamilies(&replica_, server_)) {
+  for (const prometheus::MetricFamily& family : NodeFamilies(&replicator_, server_)) {
     EXPECT_TRUE(names.insert(family.name).second) << family.name;
     EXPECT_THAT(family.help, ::testing::EndsWith(".")) << family.name;
     const bool is_counter = family.type == prometheus::MetricType::Counter;
@@ -147,7 +147,7 @@ namespace {
 class NodeMetricsTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.cluster = "test";
     options.boot_id = 1;
@@ -157,7 +157,7 @@ class NodeMetricsTest : public ::testing::Test {
     parts.driver = driver_.get();
     parts.lag = &lag_;
     parts.status = [] {
-      return [](const Replica& of, v1::StatusResponse* status) { status->set_keys(of.state().keys); };
+      return [](const Replicator& of, v1::StatusResponse* status) { status->set_keys(of.state().keys); };
     };
     parts.rocksdb = [] { return RocksDbFacts(); };
     parts.services = [](ServerFacts* facts) { facts->watches = 5; };

@@ -5,32 +5,32 @@
 
 #include "services/common/error.h"
 #include "services/kv/core/store/record_codec.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
-using testing::ReplicaTest;
+using testing::ReplicatorTest;
 
 // The event would not fit into B's memory, and replication would stop.
-TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
+TEST_F(ReplicatorTest, RejectsABatchThatRenewsTooManyBytes) {
   ReportMemoryOfB(60 << 20);
   Proposal renewal;
   for (const char* key : {"a", "b", "c"}) {
     const Value value{Value::Kind::kText, std::string(size_t{3} << 20, 'v')};
-    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {{key, action::Put{value}}}, ""}); });
+    cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose({1, {{key, action::Put{value}}}, ""}); });
     renewal.operations.emplace_back(key, action::Expire{{Expiry::After(1000)}});
   }
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose(renewal); });
+  cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(renewal); });
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
   renewal.operations.pop_back();
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose(renewal); });
+  cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(renewal); });
   EXPECT_TRUE(recorder_.last_reply.ok());
 }
 
-TEST_F(ReplicaTest, ACheckOfAValueHoldsOnlyForALiveStringWithTheseBytes) {
+TEST_F(ReplicatorTest, ACheckOfAValueHoldsOnlyForALiveStringWithTheseBytes) {
   const auto run = [&](Operation operation) {
-    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {operation}, ""}); });
+    cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose({1, {operation}, ""}); });
     return recorder_.last_reply;
   };
   const auto holds = [&](const char* bytes) {
@@ -51,10 +51,10 @@ TEST_F(ReplicaTest, ACheckOfAValueHoldsOnlyForALiveStringWithTheseBytes) {
   EXPECT_FALSE(holds("")) << "the header of a collection has no bytes";
 }
 
-TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
+TEST_F(ReplicatorTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
   const auto put = [&](testing::NodeIndex node, const char* key, const char* text, uint64_t ttl_ms = 0) {
-    cluster_.Run(node, [&](Replica* replica) {
-      replica->Propose({1, {{key, action::Put{{Value::Kind::kText, text}, Expiry::After(ttl_ms)}}}, ""});
+    cluster_.Run(node, [&](Replicator* replicator) {
+      replicator->Propose({1, {{key, action::Put{{Value::Kind::kText, text}, Expiry::After(ttl_ms)}}}, ""});
     });
   };
   const auto value_of = [&](const char* key) {
@@ -68,10 +68,10 @@ TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
   cluster_.Advance(60000);
   Proposal request;
   request.resolution_request = {"", std::nullopt, Resolution::kLoserKept, std::nullopt, /*is_prefix=*/true};
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose(request); });
+  cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(request); });
   ASSERT_TRUE(recorder_.last_reply.ok());
   EXPECT_EQ(recorder_.last_reply->resolved, 2u);
-  EXPECT_EQ(cluster_.replica(0).ledger().open(), 1u);
+  EXPECT_EQ(cluster_.replicator(0).ledger().open(), 1u);
   EXPECT_EQ(value_of("plain"), "loser");
   EXPECT_EQ(value_of("changed"), "newer");
   EXPECT_EQ(value_of("expired"), "winner");

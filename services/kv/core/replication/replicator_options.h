@@ -1,6 +1,6 @@
-// The configuration of a replica.
-#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_
-#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_
+// The configuration of a replicator.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_OPTIONS_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_OPTIONS_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -41,7 +41,7 @@ struct LedgerLimits {
   uint64_t age_max_ms = uint64_t{30} * 24 * 60 * 60 * 1000;
 };
 
-struct ReplicaOptions {
+struct ReplicatorOptions {
   std::string node_id;
   std::string cluster;
   Shape shape = Shape::kCluster;
@@ -101,4 +101,4 @@ struct ReplicaOptions {
 
 }  // namespace lamppost::kv
 
-#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_OPTIONS_H_

@@ -7,7 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
@@ -24,19 +24,19 @@ class FollowerTest : public ::testing::Test {
     for (const auto node : {kA, kB, kC}) EXPECT_TRUE(cluster_.Start(node).ok());
     Replicate();
     SetStateOfB(FollowerState::kInSync);
-    cluster_.Run(kB, [&](Replica* replica) { replica->RequireWholeEvents(cluster_.replica(kA).me()); });
+    cluster_.Run(kB, [&](Replicator* replicator) { replicator->RequireWholeEvents(cluster_.replicator(kA).me()); });
     cluster_.Pause(kC);
   }
 
   void SetStateOfB(FollowerState state) {
-    cluster_.Run(kA, [&](Replica* replica) { replica->SetFollowerState(0, state); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->SetFollowerState(0, state); });
   }
   void Write(int events, uint64_t bytes) {
     for (int i = 0; i < events; ++i) {
       Proposal proposal;
       proposal.operations.emplace_back(absl::StrCat("k", ++written_),
                                        testing::PutText(std::string(bytes, 'x')));
-      cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+      cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
     }
   }
   void Replicate() {
@@ -48,7 +48,7 @@ class FollowerTest : public ::testing::Test {
       for (const auto node : {kA, kB, kC}) cluster_.RunUntilIdle(node);
     }
   }
-  size_t KeysAt(testing::NodeIndex node) const { return cluster_.replica(node).data_state().keys; }
+  size_t KeysAt(testing::NodeIndex node) const { return cluster_.replicator(node).data_state().keys; }
 
   testing::Recorder recorder_;
   testing::Cluster cluster_;
@@ -58,8 +58,8 @@ class FollowerTest : public ::testing::Test {
 // Otherwise a link that always breaks in the middle of a large event would hold up all writes for good.
 TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
   const auto furthest_after = [&](uint64_t frame) {
-    cluster_.Run(kA, [&](Replica* replica) { replica->ReceiveReceipt(0, frame); });
-    return cluster_.replica(kA).peers()[0].furthest_frame();
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->ReceiveReceipt(0, frame); });
+    return cluster_.replicator(kA).peers()[0].furthest_frame();
   };
   EXPECT_EQ(furthest_after(5), 5u);
   cluster_.Disconnect(kA, kB);
@@ -72,7 +72,7 @@ TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
 
 TEST_F(FollowerTest, NoNodeCommitsALargeEventThatMayFillItsDisk) {
   const auto set_room = [&](testing::NodeIndex node, uint64_t bytes) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetFreeDiskBytes(bytes, bytes); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetFreeDiskBytes(bytes, bytes); });
   };
   for (const auto node : {kA, kB}) set_room(node, 10 << 20);
   Write(1, 16 << 20);
@@ -92,11 +92,11 @@ TEST_F(FollowerTest, GetsLostAndUnsentPushesAfterANewConnection) {
   cluster_.Disconnect(kA, kB);
   Write(3, 10);
   Write(1, 20 * kWindowBytes);
-  EXPECT_TRUE(cluster_.replica(kA).IsCongested());
+  EXPECT_TRUE(cluster_.replicator(kA).IsCongested());
   Replicate();
   EXPECT_EQ(KeysAt(kB), written_);
-  EXPECT_EQ(cluster_.replica(kA).peers()[0].link().catch_up_bytes_sent(), 0);
-  EXPECT_FALSE(cluster_.replica(kA).IsCongested());
+  EXPECT_EQ(cluster_.replicator(kA).peers()[0].link().catch_up_bytes_sent(), 0);
+  EXPECT_FALSE(cluster_.replicator(kA).IsCongested());
 }
 
 TEST_F(FollowerTest, TakesACatchUpOnlyAfterItHasLearnedOfItsDrop) {
@@ -104,11 +104,11 @@ TEST_F(FollowerTest, TakesACatchUpOnlyAfterItHasLearnedOfItsDrop) {
   Write(12, kWindowBytes);
   Replicate();
   SetStateOfB(FollowerState::kOut);
-  EXPECT_FALSE(cluster_.replica(kA).IsCongested());
+  EXPECT_FALSE(cluster_.replicator(kA).IsCongested());
   Replicate();
   EXPECT_EQ(KeysAt(kB), 0);
 
-  cluster_.Run(kB, [](Replica* replica) { replica->RequireWholeEvents(std::nullopt); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->RequireWholeEvents(std::nullopt); });
   Replicate();
   EXPECT_EQ(KeysAt(kB), written_);
 }

@@ -1,4 +1,4 @@
-// Tests of a replica's trace events: the Lamport counters and the vector clocks must agree.
+// Tests of a replicator's trace events: the Lamport counters and the vector clocks must agree.
 #include <algorithm>
 #include <functional>
 #include <map>
@@ -69,15 +69,15 @@ class TracePointCollector : public testing::Observer {
   std::map<NodeIndex, std::vector<TracePoint>> points_by_node_;
 };
 
-class ReplicaTraceTest : public ::testing::Test {
+class ReplicatorTraceTest : public ::testing::Test {
  protected:
-  ReplicaTraceTest() : cluster_(FullMesh({"A", "B", "C"}), testing::Tuning(), &trace_) {
+  ReplicatorTraceTest() : cluster_(FullMesh({"A", "B", "C"}), testing::Tuning(), &trace_) {
     for (NodeIndex node = 0; node < 3; ++node) EXPECT_TRUE(cluster_.Start(node).ok());
     Settle();
   }
 
   void StartTrace(NodeIndex node) {
-    cluster_.Run(node, [](Replica* replica) { replica->StartTrace(); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->StartTrace(); });
   }
   void StartTraces() {
     for (NodeIndex node = 0; node < 3; ++node) StartTrace(node);
@@ -85,7 +85,7 @@ class ReplicaTraceTest : public ::testing::Test {
   void Put(NodeIndex node, const std::string& key, const std::string& text) {
     Proposal proposal;
     proposal.operations.push_back({key, action::Put{{Value::Kind::kText, text}}});
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
   Packet Take(size_t index) {
     Packet packet = cluster_.wire()[index];
@@ -172,7 +172,7 @@ class ReplicaTraceTest : public ::testing::Test {
   testing::Cluster cluster_;
 };
 
-TEST_F(ReplicaTraceTest, UntracedReplicasRecordNoEventsAndSendNoVectorClocks) {
+TEST_F(ReplicatorTraceTest, UntracedReplicatorsRecordNoEventsAndSendNoVectorClocks) {
   Put(0, "x", "1");
   const auto expect_none = [this](NodeIndex node) {
     for (const Packet& packet : cluster_.wire()) {
@@ -186,7 +186,7 @@ TEST_F(ReplicaTraceTest, UntracedReplicasRecordNoEventsAndSendNoVectorClocks) {
   for (NodeIndex node = 0; node < 3; ++node) EXPECT_TRUE(trace_.PointsOf(node).empty());
   StartTraces();
   Settle();
-  cluster_.Run(0, [](Replica* replica) { replica->StopTrace(); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->StopTrace(); });
   trace_.Clear();
   cluster_.wire().clear();
   Put(0, "x", "2");
@@ -197,7 +197,7 @@ TEST_F(ReplicaTraceTest, UntracedReplicasRecordNoEventsAndSendNoVectorClocks) {
   EXPECT_FALSE(trace_.PointsOf(1).empty()) << "the other nodes are still traced";
 }
 
-TEST_F(ReplicaTraceTest, TracesAWriteItsPushAndItsReceiptInCausalOrder) {
+TEST_F(ReplicatorTraceTest, TracesAWriteItsPushAndItsReceiptInCausalOrder) {
   StartTraces();
   trace_.Clear();
   Put(0, "x", "10");
@@ -226,7 +226,7 @@ TEST_F(ReplicaTraceTest, TracesAWriteItsPushAndItsReceiptInCausalOrder) {
   ExpectClockCondition();
 }
 
-TEST_F(ReplicaTraceTest, AddsNoVectorEntriesForUntracedSenders) {
+TEST_F(ReplicatorTraceTest, AddsNoVectorEntriesForUntracedSenders) {
   StartTrace(1);
   Put(0, "x", "1");
   Settle();
@@ -238,7 +238,7 @@ TEST_F(ReplicaTraceTest, AddsNoVectorEntriesForUntracedSenders) {
   EXPECT_EQ(receipt.peer, "A");
 }
 
-TEST_F(ReplicaTraceTest, ShowsConcurrentWritesAndMarksTheirConflict) {
+TEST_F(ReplicatorTraceTest, ShowsConcurrentWritesAndMarksTheirConflict) {
   StartTraces();
   Separate(0, 1);
   Separate(0, 2);
@@ -274,7 +274,7 @@ TEST_F(ReplicaTraceTest, ShowsConcurrentWritesAndMarksTheirConflict) {
   ExpectClockCondition();
 }
 
-TEST_F(ReplicaTraceTest, AnIdleClusterHasNoEvents) {
+TEST_F(ReplicatorTraceTest, AnIdleClusterHasNoEvents) {
   Put(0, "x", "1");
   Settle();
   const uint64_t counter = cluster_.counter(0);
@@ -287,14 +287,14 @@ TEST_F(ReplicaTraceTest, AnIdleClusterHasNoEvents) {
 }
 
 // Redis clients' writes of one group share an event.
-TEST_F(ReplicaTraceTest, ShowsJoinedWritesAsOneEvent) {
+TEST_F(ReplicatorTraceTest, ShowsJoinedWritesAsOneEvent) {
   StartTraces();
-  cluster_.Run(0, [](Replica* replica) {
+  cluster_.Run(0, [](Replicator* replicator) {
     for (const char* key : {"x", "y", "z"}) {
       Proposal proposal;
       proposal.is_undoable = true;
       proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "1"}}});
-      replica->Propose(proposal);
+      replicator->Propose(proposal);
     }
   });
   const std::vector<TracePoint> events = trace_.EventsOf(0);
@@ -304,14 +304,14 @@ TEST_F(ReplicaTraceTest, ShowsJoinedWritesAsOneEvent) {
 }
 
 // The trace shows that a node which is not a member has sent a message, but nothing of its contents.
-TEST_F(ReplicaTraceTest, IgnoresTheContentsOfMessagesFromNonMembers) {
+TEST_F(ReplicatorTraceTest, IgnoresTheContentsOfMessagesFromNonMembers) {
   StartTraces();
   trace_.Clear();
   SyncMessage message;
-  message.clock = {cluster_.replica(0).state().max_write + 1000, {"Z", uint64_t{1} << 32 | 7}};
+  message.clock = {cluster_.replicator(0).state().max_write + 1000, {"Z", uint64_t{1} << 32 | 7}};
   message.cluster = "test";
   message.boot_id = 5;
-  message.receiver_incarnation = cluster_.replica(0).me().incarnation;
+  message.receiver_incarnation = cluster_.replicator(0).me().incarnation;
   message.entries = std::make_shared<std::vector<KeyedVersion>>(1, TextEntry("forged", "1"));
   message.trace = VectorOf({{{"Z", 5}, 3}, {{"B", 77}, 1000}});
   cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), message}});
@@ -329,7 +329,7 @@ TEST_F(ReplicaTraceTest, IgnoresTheContentsOfMessagesFromNonMembers) {
 }
 
 // The clock observes the messages of a group together, but each receipt needs a counter of its own.
-TEST_F(ReplicaTraceTest, GivesEachReceiptInAGroupItsOwnCounter) {
+TEST_F(ReplicatorTraceTest, GivesEachReceiptInAGroupItsOwnCounter) {
   StartTraces();
   cluster_.wire().clear();
   trace_.Clear();
@@ -350,9 +350,9 @@ TEST_F(ReplicaTraceTest, GivesEachReceiptInAGroupItsOwnCounter) {
 }
 
 // Random order of messages, with losses and duplicates, broken links, and traces that start and stop.
-class RandomReplicaTraceTest : public ReplicaTraceTest, public ::testing::WithParamInterface<uint64_t> {
+class RandomReplicatorTraceTest : public ReplicatorTraceTest, public ::testing::WithParamInterface<uint64_t> {
  protected:
-  RandomReplicaTraceTest() : random_(GetParam()) {}
+  RandomReplicatorTraceTest() : random_(GetParam()) {}
 
   uint64_t Below(uint64_t bound) {
     random_ = random_ * 6364136223846793005u + 1442695040888963407u;
@@ -396,7 +396,7 @@ class RandomReplicaTraceTest : public ReplicaTraceTest, public ::testing::WithPa
   uint64_t random_;
 };
 
-TEST_P(RandomReplicaTraceTest, LamportCountersAgreeWithVectorClocks) {
+TEST_P(RandomReplicatorTraceTest, LamportCountersAgreeWithVectorClocks) {
   StartTraces();
   Play();
   cluster_.Connect();
@@ -405,16 +405,16 @@ TEST_P(RandomReplicaTraceTest, LamportCountersAgreeWithVectorClocks) {
   ExpectReceiptsToFollowTheirSendings();
 }
 
-TEST_P(RandomReplicaTraceTest, TracingChangesNoCounter) {
-  struct Untraced : RandomReplicaTraceTest {
-    using RandomReplicaTraceTest::Play;
+TEST_P(RandomReplicatorTraceTest, TracingChangesNoCounter) {
+  struct Untraced : RandomReplicatorTraceTest {
+    using RandomReplicatorTraceTest::Play;
     void TestBody() override {}
   } untraced;
   StartTraces();
   EXPECT_EQ(Play(), untraced.Play());
 }
 
-INSTANTIATE_TEST_SUITE_P(Seeds, RandomReplicaTraceTest, ::testing::Range<uint64_t>(1, 9));
+INSTANTIATE_TEST_SUITE_P(Seeds, RandomReplicatorTraceTest, ::testing::Range<uint64_t>(1, 9));
 
 }  // namespace
 }  // namespace lamppost::kv

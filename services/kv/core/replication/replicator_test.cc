@@ -1,5 +1,5 @@
 // Tests of writes that wait for other members, and of writes with a session.
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/store/record_codec.h"
 
 #include <algorithm>
@@ -12,7 +12,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 #include "services/kv/core/testing/store_audit.h"
 
 namespace lamppost::kv {
@@ -42,9 +42,9 @@ testing::Tuning Synchronous(size_t held_replies_max) {
   return tuning;
 }
 
-class ReplicaAcksTest : public ::testing::Test {
+class ReplicatorAcksTest : public ::testing::Test {
  protected:
-  explicit ReplicaAcksTest(const testing::Tuning& tuning = Synchronous(100))
+  explicit ReplicatorAcksTest(const testing::Tuning& tuning = Synchronous(100))
       : cluster_(FullMesh({"A", "B", "C"}), tuning, &replies_) {
     for (testing::NodeIndex node = 0; node < 3; ++node) EXPECT_TRUE(cluster_.Start(node).ok());
     Settle();
@@ -82,24 +82,24 @@ class ReplicaAcksTest : public ::testing::Test {
     return proposal;
   }
   void Propose(testing::NodeIndex node, const Proposal& proposal) {
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
 
   Replies replies_;
   Cluster cluster_;
 };
 
-class ReplicaAcksLimitTest : public ReplicaAcksTest {
+class ReplicatorAcksLimitTest : public ReplicatorAcksTest {
  protected:
-  ReplicaAcksLimitTest() : ReplicaAcksTest(Synchronous(1)) {}
+  ReplicatorAcksLimitTest() : ReplicatorAcksTest(Synchronous(1)) {}
 };
 
-class ReplicaAcksFlushTest : public ReplicaAcksTest {
+class ReplicatorAcksFlushTest : public ReplicatorAcksTest {
  protected:
-  ReplicaAcksFlushTest() : ReplicaAcksTest(testing::Tuning()) {}
+  ReplicatorAcksFlushTest() : ReplicatorAcksTest(testing::Tuning()) {}
 };
 
-TEST_F(ReplicaAcksTest, RepliesOnceEnoughMembersHaveTheWrite) {
+TEST_F(ReplicatorAcksTest, RepliesOnceEnoughMembersHaveTheWrite) {
   Isolate(2);
   Propose(0, Put(1, "x", 2));
   EXPECT_FALSE(replies_.Has(1));
@@ -117,23 +117,23 @@ TEST_F(ReplicaAcksTest, RepliesOnceEnoughMembersHaveTheWrite) {
   EXPECT_EQ(replies_.by_id.at(2)->replicas, 3u);
 }
 
-TEST_F(ReplicaAcksTest, RepliesImmediatelyIfASingleReplicaIsEnough) {
+TEST_F(ReplicatorAcksTest, RepliesImmediatelyIfASingleReplicaIsEnough) {
   Isolate(0);
   Propose(0, Put(1, "x", 1));
   ASSERT_TRUE(replies_.Has(1));
   EXPECT_EQ(replies_.by_id.at(1)->replicas, 1u);
 }
 
-TEST_F(ReplicaAcksTest, RejectsAWriteThatNeedsMoreReplicasThanMembers) {
-  const uint64_t before = cluster_.replica(0).state().max_write;
+TEST_F(ReplicatorAcksTest, RejectsAWriteThatNeedsMoreReplicasThanMembers) {
+  const uint64_t before = cluster_.replicator(0).state().max_write;
   Propose(0, Put(1, "x", 4));
   ASSERT_TRUE(replies_.Has(1));
   EXPECT_EQ(replies_.by_id.at(1).status().code(), absl::StatusCode::kInvalidArgument);
   EXPECT_EQ(ErrorReason(replies_.by_id.at(1).status()), "REPLICAS_TOO_MANY");
-  EXPECT_EQ(cluster_.replica(0).state().max_write, before);
+  EXPECT_EQ(cluster_.replicator(0).state().max_write, before);
 }
 
-TEST_F(ReplicaAcksTest, KeepsTheWriteAndReportsItsReplicasAtTheDeadline) {
+TEST_F(ReplicatorAcksTest, KeepsTheWriteAndReportsItsReplicasAtTheDeadline) {
   Isolate(2);
   Proposal proposal = Put(1, "x", 3);
   proposal.replicas_until_ms = cluster_.now_ms() + 100;
@@ -148,22 +148,22 @@ TEST_F(ReplicaAcksTest, KeepsTheWriteAndReportsItsReplicasAtTheDeadline) {
   EXPECT_EQ(ErrorReason(status), "REPLICAS_PENDING");
   EXPECT_EQ(ErrorMetadata(status)["have"], "2");
   EXPECT_EQ(ErrorMetadata(status)["wanted"], "3");
-  const Origin me = cluster_.replica(0).me();
+  const Origin me = cluster_.replicator(0).me();
   EXPECT_EQ(ErrorMetadata(status)["version"],
-            std::to_string(cluster_.replica(0).state().max_write) + "/A/" + std::to_string(me.incarnation));
-  EXPECT_EQ(cluster_.replica(0).state().keys, 1u);
+            std::to_string(cluster_.replicator(0).state().max_write) + "/A/" + std::to_string(me.incarnation));
+  EXPECT_EQ(cluster_.replicator(0).state().keys, 1u);
 }
 
-TEST_F(ReplicaAcksTest, EndReplicaWaitsAnswersAllWaitingWrites) {
+TEST_F(ReplicatorAcksTest, EndReplicaWaitsAnswersAllWaitingWrites) {
   Isolate(0);
   Propose(0, Put(1, "x", 2));
   EXPECT_FALSE(replies_.Has(1));
-  cluster_.Run(0, [](Replica* replica) { replica->EndReplicaWaits(); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->EndReplicaWaits(); });
   ASSERT_TRUE(replies_.Has(1));
   EXPECT_EQ(ErrorReason(replies_.by_id.at(1).status()), "REPLICAS_PENDING");
 }
 
-TEST_F(ReplicaAcksTest, ReplayedWriteWaitsForReplicasOfTheFirstAttempt) {
+TEST_F(ReplicatorAcksTest, ReplayedWriteWaitsForReplicasOfTheFirstAttempt) {
   Isolate(0);
   Proposal proposal = Put(1, "x", 1);
   proposal.request_id = "once";
@@ -182,38 +182,38 @@ TEST_F(ReplicaAcksTest, ReplayedWriteWaitsForReplicasOfTheFirstAttempt) {
   EXPECT_EQ(replies_.by_id.at(2)->version, replies_.by_id.at(1)->version);
 }
 
-TEST_F(ReplicaAcksLimitTest, RejectsWritesOverTheLimitOfWaitingReplies) {
+TEST_F(ReplicatorAcksLimitTest, RejectsWritesOverTheLimitOfWaitingReplies) {
   Isolate(0);
   Propose(0, Put(1, "x", 2));
-  const uint64_t before = cluster_.replica(0).state().max_write;
+  const uint64_t before = cluster_.replicator(0).state().max_write;
   Propose(0, Put(2, "y", 2));
   ASSERT_TRUE(replies_.Has(2));
   EXPECT_EQ(replies_.by_id.at(2).status().code(), absl::StatusCode::kResourceExhausted);
-  EXPECT_EQ(cluster_.replica(0).state().max_write, before);
+  EXPECT_EQ(cluster_.replicator(0).state().max_write, before);
   Propose(0, Put(3, "z", 1));
   EXPECT_TRUE(replies_.by_id.at(3).ok());
 }
 
-TEST_F(ReplicaAcksTest, LimitsTheWritesThatWaitWhileTheNodeStarts) {
+TEST_F(ReplicatorAcksTest, LimitsTheWritesThatWaitWhileTheNodeStarts) {
   Isolate(0);
   cluster_.Crash(0, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster_.Start(0).ok());  // Waits for its peers before it decides on its incarnation.
-  const size_t limit = cluster_.replica(0).options().waiting_proposals_max;
-  cluster_.Run(0, [&](Replica* replica) {
-    for (ProposalId id = 1; id <= limit + 1; ++id) replica->Propose(Put(id, "x", 1));
+  const size_t limit = cluster_.replicator(0).options().waiting_proposals_max;
+  cluster_.Run(0, [&](Replicator* replicator) {
+    for (ProposalId id = 1; id <= limit + 1; ++id) replicator->Propose(Put(id, "x", 1));
   });
   ASSERT_EQ(replies_.by_id.size(), 1u);
   ASSERT_TRUE(replies_.Has(limit + 1));
   EXPECT_EQ(ErrorReason(replies_.by_id.at(limit + 1).status()), "STARTING");
-  cluster_.Advance(cluster_.replica(0).options().incarnation_wait_ms);
+  cluster_.Advance(cluster_.replicator(0).options().incarnation_wait_ms);
   cluster_.RunUntilIdle(0);
   ASSERT_EQ(replies_.by_id.size(), limit + 1);
   EXPECT_TRUE(replies_.by_id.at(limit).ok());
 }
 
-// These replicas flush after each group, but they answer a message before they know that its group has been
+// These replicators flush after each group, but they answer a message before they know that its group has been
 // flushed.
-TEST_F(ReplicaAcksFlushTest, CountsOnlyReplicasThatHaveFlushedTheWrite) {
+TEST_F(ReplicatorAcksFlushTest, CountsOnlyReplicasThatHaveFlushedTheWrite) {
   Propose(0, Put(1, "x", 2));
   Deliver();
   EXPECT_FALSE(replies_.Has(1));
@@ -224,44 +224,44 @@ TEST_F(ReplicaAcksFlushTest, CountsOnlyReplicasThatHaveFlushedTheWrite) {
 
 // A client writes at B, which is isolated, and continues at A with its session. Its second write must not
 // conflict with the first.
-TEST_F(ReplicaAcksTest, WriteDoesNotConflictWithWritesOfItsSession) {
+TEST_F(ReplicatorAcksTest, WriteDoesNotConflictWithWritesOfItsSession) {
   Isolate(1);
   Propose(1, Put(1, "x", 1));
   const Timestamp first = replies_.by_id.at(1)->version;
   Proposal second = Put(2, "x", 1);
   second.session = {{first.origin, first.counter}};
   Propose(0, Put(3, "warm", 1));  // Raises A's clock above B's, as the server would.
-  while (cluster_.replica(0).state().max_write <= first.counter) Propose(0, Put(3, "warm", 1));
+  while (cluster_.replicator(0).state().max_write <= first.counter) Propose(0, Put(3, "warm", 1));
   Propose(0, second);
   cluster_.MendAll();
   for (testing::NodeIndex other : {0, 2}) cluster_.Disconnect(1, other);
   cluster_.Connect();
   Settle();
   for (testing::NodeIndex node = 0; node < 3; ++node)
-    EXPECT_EQ(cluster_.replica(node).ledger().conflicts(), 0u) << node;
+    EXPECT_EQ(cluster_.replicator(node).ledger().conflicts(), 0u) << node;
 }
 
-TEST_F(ReplicaAcksTest, ObtainableIsUnlimitedOnlyForCurrentIncarnations) {
+TEST_F(ReplicatorAcksTest, ObtainableIsUnlimitedOnlyForCurrentIncarnations) {
   Propose(1, Put(1, "x", 1));
   Settle();
-  const Origin first_incarnation = cluster_.replica(1).me();
-  const uint64_t written = cluster_.replica(0).version_vector().At(first_incarnation);
-  ASSERT_TRUE(cluster_.replica(0).ClusterWriteBound().has_value());
-  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(first_incarnation), UINT64_MAX);
+  const Origin first_incarnation = cluster_.replicator(1).me();
+  const uint64_t written = cluster_.replicator(0).version_vector().At(first_incarnation);
+  ASSERT_TRUE(cluster_.replicator(0).ClusterWriteBound().has_value());
+  EXPECT_EQ(cluster_.replicator(0).ClusterWriteBound()->At(first_incarnation), UINT64_MAX);
   cluster_.Crash(1, testing::Notice::kAtOnce);
-  EXPECT_FALSE(cluster_.replica(0).ClusterWriteBound().has_value())
+  EXPECT_FALSE(cluster_.replicator(0).ClusterWriteBound().has_value())
       << "B may have more writes of this incarnation";
   cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
   ASSERT_TRUE(cluster_.Start(1).ok());
   Settle();
-  ASSERT_TRUE(cluster_.replica(0).ClusterWriteBound().has_value());
-  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(first_incarnation), written);
-  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(cluster_.replica(1).me()), UINT64_MAX);
+  ASSERT_TRUE(cluster_.replicator(0).ClusterWriteBound().has_value());
+  EXPECT_EQ(cluster_.replicator(0).ClusterWriteBound()->At(first_incarnation), written);
+  EXPECT_EQ(cluster_.replicator(0).ClusterWriteBound()->At(cluster_.replicator(1).me()), UINT64_MAX);
 }
 
 // Each write includes the causal context of the version that it replaces, and so the origins that earlier
 // sessions have invented.
-TEST_F(ReplicaAcksTest, LimitsTheCausalContextAcrossManySessions) {
+TEST_F(ReplicatorAcksTest, LimitsTheCausalContextAcrossManySessions) {
   for (uint64_t i = 0; i < 200; ++i) {
     Proposal proposal = Put(i + 1, "x", 1);
     for (uint64_t incarnation = 1; incarnation <= 50; ++incarnation)
@@ -272,7 +272,7 @@ TEST_F(ReplicaAcksTest, LimitsTheCausalContextAcrossManySessions) {
   EXPECT_LE(contents.at("x").causal_context.lags().size(), 64u + 3u);
 }
 
-TEST_F(ReplicaAcksTest, LimitsTheCausalContextFromALargeSession) {
+TEST_F(ReplicatorAcksTest, LimitsTheCausalContextFromALargeSession) {
   Proposal proposal = Put(1, "x", 1);
   for (uint64_t incarnation = 1; incarnation <= 500; ++incarnation) {
     proposal.session.Raise({"stranger", incarnation << 32}, 1);
@@ -287,32 +287,32 @@ TEST_F(ReplicaAcksTest, LimitsTheCausalContextFromALargeSession) {
 
 }  // namespace
 
-// Tests of a replica with messages that no correct peer sends, and with stores that it cannot use. The
-// scripts in testdata/ and the simulator in tests/sim test several replicas together.
+// Tests of a replicator with messages that no correct peer sends, and with stores that it cannot use. The
+// scripts in testdata/ and the simulator in tests/sim test several replicators together.
 namespace {
 
 using testing::Dump;
 using testing::Recorder;
-using testing::ReplicaTest;
+using testing::ReplicatorTest;
 using testing::Tombstones;
 
-TEST_F(ReplicaTest, AcceptsAValidMessage) {
+TEST_F(ReplicatorTest, AcceptsAValidMessage) {
   EXPECT_EQ(SendToA(ValidMessage()), Refusal::kNone);
   EXPECT_EQ(Dump(cluster_.disk(0), Tombstones::kIncluded).size(), 1u);
 }
 
 // The entry's key may have been deleted since, and the tombstone collected.
-TEST_F(ReplicaTest, SkipsAnEntryCoveredByTheVersionVector) {
+TEST_F(ReplicatorTest, SkipsAnEntryCoveredByTheVersionVector) {
   SyncMessage heartbeat = ValidMessage();
   const SyncMessage late = ValidMessage();
   heartbeat.entries = nullptr;
   EXPECT_EQ(SendToA(heartbeat), Refusal::kNone);
   EXPECT_EQ(SendToA(late), Refusal::kNone);
   EXPECT_TRUE(Dump(cluster_.disk(0), Tombstones::kIncluded).empty());
-  EXPECT_EQ(cluster_.replica(0).state().keys, 0u);
+  EXPECT_EQ(cluster_.replicator(0).state().keys, 0u);
 }
 
-TEST_F(ReplicaTest, RejectsInvalidEntries) {
+TEST_F(ReplicatorTest, RejectsInvalidEntries) {
   SyncMessage message = ValidMessage();
   Change(&message, [](KeyedVersion* entry) { entry->key = ""; });
   EXPECT_EQ(SendToA(message), Refusal::kInvalid);
@@ -333,7 +333,7 @@ TEST_F(ReplicaTest, RejectsInvalidEntries) {
   EXPECT_EQ(SendToA(message), Refusal::kInvalid);
 }
 
-TEST_F(ReplicaTest, RejectsImpossibleVersionVectors) {
+TEST_F(ReplicatorTest, RejectsImpossibleVersionVectors) {
   SyncMessage message = ValidMessage();
   message.to.Raise(message.clock.origin, message.clock.counter + 1);
   EXPECT_EQ(SendToA(message), Refusal::kInvalid);
@@ -346,7 +346,7 @@ TEST_F(ReplicaTest, RejectsImpossibleVersionVectors) {
 }
 
 // After an incarnation so close to the maximum, the number of the next one would overflow.
-TEST_F(ReplicaTest, RejectsIncarnationsCloseToTheMaximum) {
+TEST_F(ReplicatorTest, RejectsIncarnationsCloseToTheMaximum) {
   const uint64_t last = uint64_t{UINT32_MAX} << 32 | 1;
   SyncMessage message = ValidMessage();
   message.to.Raise({"A", last}, 1);
@@ -363,17 +363,17 @@ TEST_F(ReplicaTest, RejectsIncarnationsCloseToTheMaximum) {
 }
 
 // Answers also contain node ids, which end up in the list of members.
-TEST_F(ReplicaTest, RejectsAnswersWithInvalidOrigins) {
-  const uint64_t incarnation = cluster_.replica(0).me().incarnation;
+TEST_F(ReplicatorTest, RejectsAnswersWithInvalidOrigins) {
+  const uint64_t incarnation = cluster_.replicator(0).me().incarnation;
   SyncAnswer valid = recorder_.last_answer;
-  valid.clock.origin = cluster_.replica(1).me();
+  valid.clock.origin = cluster_.replicator(1).me();
   const auto state_after = [&](const SyncAnswer& answer) {
-    cluster_.Run(0, [&](Replica* replica) {
-      replica->LinkDown(0, "");
-      replica->LinkUp(0);
-      replica->ReceiveAnswer(0, answer);
+    cluster_.Run(0, [&](Replicator* replicator) {
+      replicator->LinkDown(0, "");
+      replicator->LinkUp(0);
+      replicator->ReceiveAnswer(0, answer);
     });
-    return cluster_.replica(0).peers()[0].link().state();
+    return cluster_.replicator(0).peers()[0].link().state();
   };
   EXPECT_EQ(state_after(valid), LinkState::kCatchingUp);
   for (const Origin& origin : {Origin{"A", uint64_t{UINT32_MAX} << 32}, Origin{"", 1}, Origin{"no good", 1},
@@ -385,13 +385,13 @@ TEST_F(ReplicaTest, RejectsAnswersWithInvalidOrigins) {
     forged.clock.origin = origin;
     EXPECT_EQ(state_after(forged), LinkState::kRefused) << origin.node_id;
   }
-  EXPECT_EQ(cluster_.replica(0).me().incarnation, incarnation);
-  EXPECT_EQ(cluster_.replica(0).peers()[0].node_id(), "B");
+  EXPECT_EQ(cluster_.replicator(0).me().incarnation, incarnation);
+  EXPECT_EQ(cluster_.replicator(0).peers()[0].node_id(), "B");
 }
 
 // A group may contain a record that needs a correction, followed by a more complete record. The correction
 // must not undo the later one.
-TEST_F(ReplicaTest, CorrectionOfAMemberRecordKeepsLaterRecords) {
+TEST_F(ReplicatorTest, CorrectionOfAMemberRecordKeepsLaterRecords) {
   const auto message_with = [&](const std::vector<MemberRecord>& records) {
     SyncMessage message = ValidMessage();
     std::vector<KeyedVersion> entries;
@@ -410,16 +410,16 @@ TEST_F(ReplicaTest, CorrectionOfAMemberRecordKeepsLaterRecords) {
   const MemberRecord removed_later{MemberState::kRemoved, "C", uint64_t{3} << 32 | 5};
   EXPECT_EQ(SendToA(message_with({removed})), Refusal::kNone);
   EXPECT_EQ(SendToA(message_with({added, removed_later})), Refusal::kNone);
-  ASSERT_NE(cluster_.replica(0).members().RecordOf("C"), nullptr);
-  EXPECT_EQ(*cluster_.replica(0).members().RecordOf("C"), removed_later);
+  ASSERT_NE(cluster_.replicator(0).members().RecordOf("C"), nullptr);
+  EXPECT_EQ(*cluster_.replicator(0).members().RecordOf("C"), removed_later);
   // The correction of two outdated records must not undo it either.
   const MemberRecord added_before{MemberState::kMember, "C", uint64_t{2} << 32 | 5};
   EXPECT_EQ(SendToA(message_with({added_before, added})), Refusal::kNone);
-  EXPECT_EQ(cluster_.replica(0).members().RecordOf("C")->barred_birth, removed_later.barred_birth);
-  EXPECT_EQ(cluster_.replica(0).members().RecordOf("C")->state, MemberState::kRemoved);
+  EXPECT_EQ(cluster_.replicator(0).members().RecordOf("C")->barred_birth, removed_later.barred_birth);
+  EXPECT_EQ(cluster_.replicator(0).members().RecordOf("C")->state, MemberState::kRemoved);
 }
 
-TEST_F(ReplicaTest, RejectsMessagesFromUnknownOrDuplicateNodes) {
+TEST_F(ReplicatorTest, RejectsMessagesFromUnknownOrDuplicateNodes) {
   SyncMessage message = ValidMessage();
   message.cluster = "other";
   EXPECT_EQ(SendToA(message), Refusal::kClusterMismatch);
@@ -437,7 +437,7 @@ TEST_F(ReplicaTest, RejectsMessagesFromUnknownOrDuplicateNodes) {
   EXPECT_EQ(SendToA(message), Refusal::kInvalid);
 }
 
-TEST_F(ReplicaTest, RejectsMessagesWithAWrongIncarnationOrAGap) {
+TEST_F(ReplicatorTest, RejectsMessagesWithAWrongIncarnationOrAGap) {
   SyncMessage message = ValidMessage();
   message.receiver_incarnation += 1;
   EXPECT_EQ(SendToA(message), Refusal::kOtherIncarnation);
@@ -449,54 +449,54 @@ TEST_F(ReplicaTest, RejectsMessagesWithAWrongIncarnationOrAGap) {
   EXPECT_EQ(SendToA(message), Refusal::kGap);
 }
 
-TEST_F(ReplicaTest, ReplaysRequestsButWritesNothingWhileWritesAreRefused) {
+TEST_F(ReplicatorTest, ReplaysRequestsButWritesNothingWhileWritesAreRefused) {
   const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "the disk is full");
-  cluster_.Run(0, [&](Replica* replica) {
-    replica->Propose({1, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
-    replica->RefuseWrites(full);
+  cluster_.Run(0, [&](Replicator* replicator) {
+    replicator->Propose({1, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
+    replicator->RefuseWrites(full);
   });
   EXPECT_TRUE(recorder_.last_reply.ok());
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose({2, {{"y", action::Delete()}}, ""}); });
+  cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose({2, {{"y", action::Delete()}}, ""}); });
   EXPECT_EQ(recorder_.last_reply.status(), full);
-  cluster_.Run(0, [&](Replica* replica) {
-    replica->Propose({3, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
+  cluster_.Run(0, [&](Replicator* replicator) {
+    replicator->Propose({3, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
   });
   ASSERT_TRUE(recorder_.last_reply.ok());
   EXPECT_TRUE(recorder_.last_reply->replayed);
   cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), ValidMessage()}});
   EXPECT_EQ(recorder_.last_answer.refusal, Refusal::kStorage);
   EXPECT_EQ(Dump(cluster_.disk(0), Tombstones::kIncluded).count("x"), 0u);
-  cluster_.Run(0, [](Replica* replica) {
-    replica->RefuseWrites(std::nullopt);
-    replica->Propose({4, {{"y", action::Delete()}}, ""});
+  cluster_.Run(0, [](Replicator* replicator) {
+    replicator->RefuseWrites(std::nullopt);
+    replicator->Propose({4, {{"y", action::Delete()}}, ""});
   });
   EXPECT_TRUE(recorder_.last_reply.ok());
 }
 
 // A peer's clock may be just below this node's limit. Following it must leave counters for the present group.
-TEST_F(ReplicaTest, FollowsAPeersClockJustBelowItsOwnLimit) {
+TEST_F(ReplicatorTest, FollowsAPeersClockJustBelowItsOwnLimit) {
   for (uint64_t below = 0; below < 10; ++below) {
     SyncMessage greeting;
-    greeting.clock = {cluster_.replica(0).state().clock_limit - below, cluster_.replica(1).me()};
+    greeting.clock = {cluster_.replicator(0).state().clock_limit - below, cluster_.replicator(1).me()};
     greeting.cluster = "test";
-    greeting.boot_id = cluster_.replica(0).peers()[0].report().boot_id;
+    greeting.boot_id = cluster_.replicator(0).peers()[0].report().boot_id;
     cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), greeting}});
     EXPECT_GE(recorder_.last_answer.clock.counter, greeting.clock.counter);
   }
 }
 
 // If a power failure could undo a reservation or an incarnation, the same timestamps would be issued twice.
-TEST(ReplicaUrgencyTest, IsUrgentOnlyAtTheStartAndEndAndForIncarnationsAndRequestedCounters) {
+TEST(ReplicatorUrgencyTest, IsUrgentOnlyAtTheStartAndEndAndForIncarnationsAndRequestedCounters) {
   Recorder recorder;
   Cluster cluster(FullMesh({"A"}), testing::Tuning(), &recorder);
   ASSERT_TRUE(cluster.Start(0).ok());
   const auto write = [&] {
-    cluster.Run(0, [](Replica* replica) {
-      replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "1"}}}}, ""});
+    cluster.Run(0, [](Replicator* replicator) {
+      replicator->Propose({1, {{"x", action::Put{{Value::Kind::kText, "1"}}}}, ""});
     });
   };
   for (int i = 0; i < 10; ++i) write();
-  cluster.Run(0, [](Replica* replica) { replica->ReserveClock(uint64_t{1} << 30); });
+  cluster.Run(0, [](Replicator* replicator) { replicator->ReserveClock(uint64_t{1} << 30); });
   for (int i = 0; i < 10; ++i) write();
   cluster.Crash(0, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster.Start(0).ok());
@@ -518,20 +518,20 @@ TEST(ReplicaUrgencyTest, IsUrgentOnlyAtTheStartAndEndAndForIncarnationsAndReques
   EXPECT_GT(recorder.outputs.size(), 30u);
 }
 
-TEST_F(ReplicaTest, RequiresDurabilityForANewIncarnation) {
+TEST_F(ReplicatorTest, RequiresDurabilityForANewIncarnation) {
   recorder_.outputs.clear();
-  const uint64_t before = cluster_.replica(0).me().incarnation;
+  const uint64_t before = cluster_.replicator(0).me().incarnation;
   SyncMessage message = ValidMessage();
-  message.to.Raise(cluster_.replica(0).me(),
-                   cluster_.replica(0).version_vector().At(cluster_.replica(0).me()) + 1);
+  message.to.Raise(cluster_.replicator(0).me(),
+                   cluster_.replicator(0).version_vector().At(cluster_.replicator(0).me()) + 1);
   cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), message}});
-  ASSERT_GT(cluster_.replica(0).me().incarnation, before);
+  ASSERT_GT(cluster_.replicator(0).me().incarnation, before);
   EXPECT_EQ(recorder_.outputs.front().urgency, Urgency::kMustBeStable);
 }
 
 // After a crash, a node asks the members what they know of its incarnation. So a new member must be durable
 // before it receives writes, even in interval mode.
-TEST_F(ReplicaTest, RequiresDurabilityForANewMember) {
+TEST_F(ReplicatorTest, RequiresDurabilityForANewMember) {
   SyncMessage message = ValidMessage();
   Change(&message, [](KeyedVersion* entry) {
     entry->key = MemberKey("C");
@@ -539,14 +539,14 @@ TEST_F(ReplicaTest, RequiresDurabilityForANewMember) {
   });
   recorder_.outputs.clear();
   EXPECT_EQ(SendToA(message), Refusal::kNone);
-  ASSERT_EQ(cluster_.replica(0).peers().size(), 2u);
+  ASSERT_EQ(cluster_.replicator(0).peers().size(), 2u);
   EXPECT_EQ(recorder_.outputs.front().urgency, Urgency::kMustBeStable);
 }
 
 // After a crash, the node has decided to keep its incarnation. Then a peer reports later writes of this
 // incarnation, which the crash has destroyed.
-TEST_F(ReplicaTest, StartsANewIncarnationIfAPeerHasItsLostWrites) {
-  const Origin before = cluster_.replica(0).me();
+TEST_F(ReplicatorTest, StartsANewIncarnationIfAPeerHasItsLostWrites) {
+  const Origin before = cluster_.replicator(0).me();
   const auto& wire = cluster_.wire();
   const auto next_answer = [&] {
     return std::find_if(wire.begin(), wire.end(),
@@ -564,20 +564,20 @@ TEST_F(ReplicaTest, StartsANewIncarnationIfAPeerHasItsLostWrites) {
   ASSERT_NE(next_answer(), wire.end());
   Packet packet = *next_answer();
   SyncAnswer& answer = std::get<SyncAnswer>(packet.body);
-  answer.incoming.Raise(before, cluster_.replica(0).version_vector().At(before));
+  answer.incoming.Raise(before, cluster_.replicator(0).version_vector().At(before));
   cluster_.Receive(0, {packet});
-  EXPECT_EQ(cluster_.replica(0).me(), before) << "the peer knows no more writes than the node itself";
-  answer.incoming.Raise(before, cluster_.replica(0).version_vector().At(before) + 1);
+  EXPECT_EQ(cluster_.replicator(0).me(), before) << "the peer knows no more writes than the node itself";
+  answer.incoming.Raise(before, cluster_.replicator(0).version_vector().At(before) + 1);
   cluster_.Receive(0, {packet});
-  EXPECT_GT(cluster_.replica(0).me().incarnation, before.incarnation);
+  EXPECT_GT(cluster_.replicator(0).me().incarnation, before.incarnation);
 }
 
-TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
+TEST_F(ReplicatorTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   constexpr int kDamaged = 450;  // More than two groups process.
   const auto put = [&](const std::string& key) {
     Proposal proposal;
     proposal.operations.push_back({key, testing::PutText("v", Expiry::After(100))});
-    cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(proposal); });
   };
   for (int i = 0; i < kDamaged; ++i) put("damaged" + std::to_string(i));
   put("sound");
@@ -589,15 +589,15 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   Settle();
   const auto sound = VersionReader(&cluster_.disk(0)).Get("sound").value();
   EXPECT_FALSE(sound && sound->value) << "the expired value must be a tombstone or gone";
-  EXPECT_GT(cluster_.replica(0).NextTimeoutMs(), 0u) << "no work must be left";
+  EXPECT_GT(cluster_.replicator(0).NextTimeoutMs(), 0u) << "no work must be left";
 }
 
 // Otherwise the driver would run one group after the other until there is space again.
-TEST_F(ReplicaTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
+TEST_F(ReplicatorTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   Proposal proposal;
   for (int i = 0; i < 300; ++i)  // More than one group expires.
     proposal.operations.push_back({"x" + std::to_string(i), testing::PutText("v", Expiry::After(60000))});
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
+  cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(proposal); });
   Settle();
   cluster_.Advance(60000);
   cluster_.RunUntilIdle(0);
@@ -606,18 +606,18 @@ TEST_F(ReplicaTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
     cluster_.Receive(packet.to, {packet});
   }
   cluster_.Advance(250);
-  cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
-  EXPECT_GT(cluster_.replica(0).NextTimeoutMs(), 0u);
-  cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
-  EXPECT_EQ(cluster_.replica(0).NextTimeoutMs(), 0u) << "the next group continues";
+  cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
+  EXPECT_GT(cluster_.replicator(0).NextTimeoutMs(), 0u);
+  cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
+  EXPECT_EQ(cluster_.replicator(0).NextTimeoutMs(), 0u) << "the next group continues";
 }
 
 // A peer must get the same version in a live push as later from the store.
-TEST_F(ReplicaTest, SendsNoRequestTagWithoutARequestId) {
+TEST_F(ReplicatorTest, SendsNoRequestTagWithoutARequestId) {
   for (int i = 0; i < 2; ++i) {
     cluster_.wire().clear();
-    cluster_.Run(0, [](Replica* replica) {
-      replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
+    cluster_.Run(0, [](Replicator* replicator) {
+      replicator->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
     });
     ASSERT_FALSE(cluster_.wire().empty());
     const SyncMessage message = std::get<SyncMessage>(cluster_.wire().back().body);
@@ -630,27 +630,27 @@ TEST_F(ReplicaTest, SendsNoRequestTagWithoutARequestId) {
 
 // B has written nothing, but raises its counter so that it does not block the stable counter. Only B may know
 // that counter, so a session must not contain it.
-TEST_F(ReplicaTest, LastWritesContainsOnlyCountersOfWrites) {
-  cluster_.Run(0, [](Replica* replica) {
-    replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
+TEST_F(ReplicatorTest, LastWritesContainsOnlyCountersOfWrites) {
+  cluster_.Run(0, [](Replicator* replicator) {
+    replicator->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
   });
   Settle();
-  const Origin a = cluster_.replica(0).me();
-  const Origin b = cluster_.replica(1).me();
+  const Origin a = cluster_.replicator(0).me();
+  const Origin b = cluster_.replicator(1).me();
   const uint64_t write = recorder_.last_reply->version.counter;
   for (testing::NodeIndex node = 0; node < 2; ++node) {
-    ASSERT_GT(cluster_.replica(node).version_vector().At(b), write);
-    EXPECT_EQ(cluster_.replica(node).LastWrites(), (VersionVector{{a, write}}));
+    ASSERT_GT(cluster_.replicator(node).version_vector().At(b), write);
+    EXPECT_EQ(cluster_.replicator(node).LastWrites(), (VersionVector{{a, write}}));
   }
   // After a restart, the stored version vector is used for earlier writes.
   cluster_.Stop(0);
   ASSERT_TRUE(cluster_.Start(0).ok());
-  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replica(0).LastWrites()));
+  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replicator(0).LastWrites()));
 }
 
-class TombstoneRetentionTest : public ReplicaTest {
+class TombstoneRetentionTest : public ReplicatorTest {
  protected:
-  TombstoneRetentionTest() : ReplicaTest(ShortRetention()) {}
+  TombstoneRetentionTest() : ReplicatorTest(ShortRetention()) {}
 
   static testing::Tuning ShortRetention() {
     testing::Tuning tuning;
@@ -664,13 +664,13 @@ class TombstoneRetentionTest : public ReplicaTest {
       Proposal proposal;
       proposal.id = ++proposals_;
       proposal.operations.push_back({key, PutOrDelete(value)});
-      cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
+      cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(proposal); });
     }
   }
   void SettleFor(uint64_t seconds) {
     for (const uint64_t end_ms = cluster_.now_ms() + 1000 * seconds; cluster_.now_ms() < end_ms;) Settle();
   }
-  uint64_t TombstonesAt(testing::NodeIndex node) { return cluster_.replica(node).state().tombstones; }
+  uint64_t TombstonesAt(testing::NodeIndex node) { return cluster_.replicator(node).state().tombstones; }
 
  private:
   ProposalId proposals_ = 0;
@@ -712,23 +712,23 @@ TEST_F(TombstoneRetentionTest, CollectsTheOldestTombstonesOverTheLimit) {
   }
 }
 
-TEST(ReplicaOpenTest, RejectsAStoreOfAnotherNodeOrCluster) {
+TEST(ReplicatorOpenTest, RejectsAStoreOfAnotherNodeOrCluster) {
   Recorder recorder;
   Cluster cluster(FullMesh({"A"}), testing::Tuning(), &recorder);
   ASSERT_TRUE(cluster.Start(0).ok());
   const auto disk = cluster.CopyDisk(0);
-  ReplicaOptions options;
+  ReplicatorOptions options;
   options.node_id = "A";
   options.cluster = "test";
-  EXPECT_TRUE(Replica::Open(options, disk.get()).ok());
+  EXPECT_TRUE(Replicator::Open(options, disk.get()).ok());
   options.node_id = "B";
-  EXPECT_EQ(ErrorReason(Replica::Open(options, disk.get()).status()), "NODE_ID_MISMATCH");
+  EXPECT_EQ(ErrorReason(Replicator::Open(options, disk.get()).status()), "NODE_ID_MISMATCH");
   options.node_id = "A";
   options.cluster = "other";
-  EXPECT_EQ(ErrorReason(Replica::Open(options, disk.get()).status()), "CLUSTER_MISMATCH");
+  EXPECT_EQ(ErrorReason(Replicator::Open(options, disk.get()).status()), "CLUSTER_MISMATCH");
 }
 
-TEST(ReplicaOpenTest, RejectsUnknownFormatsAndDamagedRecords) {
+TEST(ReplicatorOpenTest, RejectsUnknownFormatsAndDamagedRecords) {
   for (const absl::string_view key : {kFormatKey, kIdentityKey, kStateKey}) {
     Recorder recorder;
     Cluster cluster(FullMesh({"A"}), testing::Tuning(), &recorder);
@@ -737,30 +737,30 @@ TEST(ReplicaOpenTest, RejectsUnknownFormatsAndDamagedRecords) {
     WriteBatch batch;
     batch.Put(Space::kMeta, std::string(key), "99");
     ASSERT_TRUE(disk->Commit(batch, Durability::kSync).ok());
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.cluster = "test";
-    const absl::Status status = Replica::Open(options, disk.get()).status();
+    const absl::Status status = Replicator::Open(options, disk.get()).status();
     EXPECT_EQ(ErrorReason(status), key == kFormatKey ? "FORMAT_UNKNOWN" : "DATA_CORRUPT") << key;
   }
 }
 
 // A node with such a state would overflow its counters or issue them twice.
-TEST(ReplicaOpenTest, RejectsStatesWithImpossibleCountersOrIncarnations) {
+TEST(ReplicatorOpenTest, RejectsStatesWithImpossibleCountersOrIncarnations) {
   Recorder recorder;
   Cluster cluster(FullMesh({"A"}), testing::Tuning(), &recorder);
   ASSERT_TRUE(cluster.Start(0).ok());
   const auto open_with = [&](const std::function<void(State*)>& change) {
-    State state = cluster.replica(0).state();
+    State state = cluster.replicator(0).state();
     change(&state);
     const auto disk = cluster.CopyDisk(0);
     WriteBatch batch;
     batch.Put(Space::kMeta, std::string(kStateKey), EncodeState(state));
     EXPECT_TRUE(disk->Commit(batch, Durability::kSync).ok());
-    ReplicaOptions options;
+    ReplicatorOptions options;
     options.node_id = "A";
     options.cluster = "test";
-    return ErrorReason(Replica::Open(options, disk.get()).status());
+    return ErrorReason(Replicator::Open(options, disk.get()).status());
   };
   EXPECT_EQ(open_with([](State* state) {}), "");
   EXPECT_EQ(open_with([](State* state) { state->clock_limit = UINT64_MAX; }), "DATA_CORRUPT");
@@ -776,17 +776,17 @@ TEST(ReplicaOpenTest, RejectsStatesWithImpossibleCountersOrIncarnations) {
             "DATA_CORRUPT");
 }
 
-TEST_F(ReplicaTest, BirthRemainsTheFirstIncarnation) {
-  const uint64_t birth = cluster_.replica(0).state().birth;
-  EXPECT_EQ(birth, cluster_.replica(0).me().incarnation);
-  EXPECT_EQ(cluster_.replica(1).peers()[0].report().birth, birth);
+TEST_F(ReplicatorTest, BirthRemainsTheFirstIncarnation) {
+  const uint64_t birth = cluster_.replicator(0).state().birth;
+  EXPECT_EQ(birth, cluster_.replicator(0).me().incarnation);
+  EXPECT_EQ(cluster_.replicator(1).peers()[0].report().birth, birth);
   cluster_.Crash(0, testing::Notice::kAtOnce);
   cluster_.Crash(1, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster_.Start(0).ok());
   cluster_.Advance(2000);
   cluster_.RunUntilIdle(0);
-  EXPECT_NE(cluster_.replica(0).me().incarnation, birth) << "no peer could confirm the incarnation";
-  EXPECT_EQ(cluster_.replica(0).state().birth, birth);
+  EXPECT_NE(cluster_.replicator(0).me().incarnation, birth) << "no peer could confirm the incarnation";
+  EXPECT_EQ(cluster_.replicator(0).state().birth, birth);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-#include "tests/fuzz/replica_driver.h"
+#include "tests/fuzz/replicator_driver.h"
 
 #include <algorithm>
 #include <utility>
@@ -9,8 +9,8 @@
 
 namespace lamppost::fuzz {
 
-kv::ReplicaOptions ReplicaDriver::Alone() {
-  kv::ReplicaOptions options;
+kv::ReplicatorOptions ReplicatorDriver::Alone() {
+  kv::ReplicatorOptions options;
   options.node_id = "B";
   options.cluster = "c";
   options.boot_id = 2;
@@ -22,19 +22,19 @@ kv::ReplicaOptions ReplicaDriver::Alone() {
   return options;
 }
 
-kv::ReplicaOptions ReplicaDriver::WithPeers() {
-  kv::ReplicaOptions options = Alone();
+kv::ReplicatorOptions ReplicatorDriver::WithPeers() {
+  kv::ReplicatorOptions options = Alone();
   options.peer_addresses = {"a", "c"};
   return options;
 }
 
-ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options)
-    : ReplicaDriver(options, std::make_unique<kv::MemoryStorage>()) {
+ReplicatorDriver::ReplicatorDriver(const kv::ReplicatorOptions& options)
+    : ReplicatorDriver(options, std::make_unique<kv::MemoryStorage>()) {
   FUZZ_CHECK(status_.ok(), "an empty store cannot be opened");
   store_is_sound_ = true;
 }
 
-ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<kv::MemoryStorage> storage)
+ReplicatorDriver::ReplicatorDriver(const kv::ReplicatorOptions& options, std::unique_ptr<kv::MemoryStorage> storage)
     : storage_(std::move(storage)) {
   absl::StatusOr<std::unique_ptr<kv::RawNode>> node = kv::RawNode::Open(options, storage_.get());
   status_ = node.status();
@@ -45,12 +45,12 @@ ReplicaDriver::ReplicaDriver(const kv::ReplicaOptions& options, std::unique_ptr<
   Advance(0);
 }
 
-void ReplicaDriver::Advance(uint64_t duration_ms) {
+void ReplicatorDriver::Advance(uint64_t duration_ms) {
   now_ms_ += duration_ms;
   Group([](kv::RawNode*) {});
 }
 
-kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::RawNode*)> inputs) {
+kv::Output ReplicatorDriver::Group(absl::FunctionRef<void(kv::RawNode*)> inputs) {
   if (!node_) return {};
   node_->Begin(now_ms_ * 1000);
   inputs(node_.get());
@@ -66,7 +66,7 @@ kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::RawNode*)> inputs) {
   return output;
 }
 
-bool ReplicaDriver::Observe(uint64_t counter) {
+bool ReplicatorDriver::Observe(uint64_t counter) {
   LamportClock* const clock = node_->clock();
   const uint64_t before = clock->now();
   if (!clock->Follow(counter)) {
@@ -78,7 +78,7 @@ bool ReplicaDriver::Observe(uint64_t counter) {
 }
 
 // Checks that peers can read all messages, and that none is ahead of the clock.
-void ReplicaDriver::Check(const kv::Output& output) const {
+void ReplicatorDriver::Check(const kv::Output& output) const {
   const uint64_t clock = counter();
   for (const kv::OutgoingMessage& outgoing : output.messages) {
     const auto got = SendAndDecode(outgoing.message);

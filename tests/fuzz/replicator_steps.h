@@ -1,6 +1,6 @@
-// The steps of a replica_sync input. make_corpus writes them, and the target reads them.
-#ifndef LAMPPOST_TESTS_FUZZ_REPLICA_STEPS_H_
-#define LAMPPOST_TESTS_FUZZ_REPLICA_STEPS_H_
+// The steps of a replicator_sync input. make_corpus writes them, and the target reads them.
+#ifndef LAMPPOST_TESTS_FUZZ_REPLICATOR_STEPS_H_
+#define LAMPPOST_TESTS_FUZZ_REPLICATOR_STEPS_H_
 
 #include <cstdint>
 
@@ -20,4 +20,4 @@ constexpr uint8_t kStepKinds = 7;
 
 }  // namespace lamppost::fuzz
 
-#endif  // LAMPPOST_TESTS_FUZZ_REPLICA_STEPS_H_
+#endif  // LAMPPOST_TESTS_FUZZ_REPLICATOR_STEPS_H_

@@ -9,12 +9,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/conflict.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
-class LostElementsTest : public testing::ReplicaTest {
+class LostElementsTest : public testing::ReplicatorTest {
  protected:
   using Entries = std::set<std::string>;
   static constexpr testing::NodeIndex kA = 0, kB = 1;
@@ -23,21 +23,21 @@ class LostElementsTest : public testing::ReplicaTest {
     return action::ChangeFields{
         {Value::Kind::kMap, {{std::move(name), Value{Value::Kind::kText, std::move(text)}}}}};
   }
-  static void Propose(Action action, Replica* replica) {
+  static void Propose(Action action, Replicator* replicator) {
     Proposal proposal;
     proposal.operations.emplace_back("cart", std::move(action));
-    replica->Propose(std::move(proposal));
+    replicator->Propose(std::move(proposal));
   }
   void Write(testing::NodeIndex node, const Action& action) {
-    cluster_.Run(node, [&](Replica* replica) { Propose(action, replica); });
+    cluster_.Run(node, [&](Replicator* replicator) { Propose(action, replicator); });
     ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
   }
   // Removes the packets from the wire, and passes the messages among them that go to the node.
-  void Receive(testing::NodeIndex node, Replica* replica) {
+  void Receive(testing::NodeIndex node, Replicator* replicator) {
     for (const testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
       if (packet.to != node || packet.IsAnswer()) continue;
-      ASSERT_TRUE(replica->clock()->Follow(packet.clock().counter));
-      replica->Receive(packet.link, std::get<SyncMessage>(packet.body));
+      ASSERT_TRUE(replicator->clock()->Follow(packet.clock().counter));
+      replicator->Receive(packet.link, std::get<SyncMessage>(packet.body));
     }
   }
   Entries LedgerAt(testing::NodeIndex node) const {
@@ -54,9 +54,9 @@ class LostElementsTest : public testing::ReplicaTest {
 TEST_F(LostElementsTest, KeepsAnEndedFieldThatAClientOverwritesBeforeTheSweep) {
   Write(kA, PutField("tea", "1"));
   for (int i = 0; i < 20; ++i) Write(kB, action::Delete());  // The last one has the higher timestamp.
-  cluster_.Run(kA, [&](Replica* replica) {
-    Receive(kA, replica);
-    Propose(PutField("tea", "2"), replica);
+  cluster_.Run(kA, [&](Replicator* replicator) {
+    Receive(kA, replicator);
+    Propose(PutField("tea", "2"), replicator);
   });
   Settle();
   EXPECT_EQ(LedgerAt(kA), Entries{"tea=1"});
@@ -81,7 +81,7 @@ TEST_F(LostElementsTest, KeepsAFieldThatLosesBeforeItsHeaderArrives) {
     message.last = false;
     message.progress = 1;
   }
-  cluster_.Run(kB, [&](Replica* replica) { Receive(kB, replica); });
+  cluster_.Run(kB, [&](Replicator* replicator) { Receive(kB, replicator); });
   EXPECT_EQ(LedgerAt(kB), Entries{"tea=1"});
 }
 

@@ -8,13 +8,13 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
 // Both nodes have counted to 100. A has added 1000 while B was down, and has then got a new disk.
-class ReplicaRescueTest : public testing::ReplicaTest {
+class ReplicatorRescueTest : public testing::ReplicatorTest {
  protected:
   static constexpr testing::NodeIndex kA = 0, kB = 1;
 
@@ -25,8 +25,8 @@ class ReplicaRescueTest : public testing::ReplicaTest {
     cluster_.Crash(kB, testing::Notice::kAtOnce);
     Write(kA, "paid", action::Increment{1000});
     whole_.id = 7;
-    whole_.store = cluster_.replica(kA).me();
-    whole_.version_vector = cluster_.replica(kA).version_vector();
+    whole_.store = cluster_.replicator(kA).me();
+    whole_.version_vector = cluster_.replicator(kA).version_vector();
     whole_.writes.versions = {
         {"paid", testing::Dump(cluster_.disk(kA), testing::Tombstones::kLeftOut).at("paid")}};
     whole_.writes.memory_bytes = 1;
@@ -47,14 +47,14 @@ class ReplicaRescueTest : public testing::ReplicaTest {
     Proposal proposal;
     proposal.operations.emplace_back(std::move(key), std::move(action));
     proposal.is_undoable = true;
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
   }
   // Returns "merged", "held", or the reason of the error.
   std::string Send(const RescuePart& part, testing::NodeIndex node = kB) {
     absl::StatusOr<bool> is_merged;
     EXPECT_TRUE(cluster_.Follow(node, part.version_vector.Max()));
-    cluster_.Run(node, [&](Replica* replica) { is_merged = replica->Rescue(part); });
+    cluster_.Run(node, [&](Replicator* replicator) { is_merged = replicator->Rescue(part); });
     return !is_merged.ok() ? ErrorReason(is_merged.status()) : *is_merged ? "merged" : "held";
   }
   RescuePart FirstPart() const {
@@ -71,15 +71,15 @@ class ReplicaRescueTest : public testing::ReplicaTest {
   RescuePart whole_;
 };
 
-TEST_F(ReplicaRescueTest, MergesAfterTheNodesHaveCleanedUp) {
-  ASSERT_FALSE(cluster_.replica(kB).data_state().key_gc_watermark.IsCoveredBy(whole_.version_vector));
+TEST_F(ReplicatorRescueTest, MergesAfterTheNodesHaveCleanedUp) {
+  ASSERT_FALSE(cluster_.replicator(kB).data_state().key_gc_watermark.IsCoveredBy(whole_.version_vector));
   EXPECT_EQ(Send(whole_), "merged");
   Settle();
   Write(kA, "paid", action::Increment{1});
   EXPECT_EQ(TextAt(kA, "paid"), "1101");
 }
 
-TEST_F(ReplicaRescueTest, EveryLaterDiskKnowsThatAClientHasWritten) {
+TEST_F(ReplicatorRescueTest, EveryLaterDiskKnowsThatAClientHasWritten) {
   Write(kB, "gone", testing::PutText("1", Expiry::After(10)));
   Settle();
   ASSERT_FALSE(testing::Dump(cluster_.disk(kB), testing::Tombstones::kIncluded).contains("gone"));
@@ -94,14 +94,14 @@ TEST_F(ReplicaRescueTest, EveryLaterDiskKnowsThatAClientHasWritten) {
   }
 }
 
-TEST_F(ReplicaRescueTest, ChangesNothingIfAClientWritesBetweenTwoParts) {
+TEST_F(ReplicatorRescueTest, ChangesNothingIfAClientWritesBetweenTwoParts) {
   EXPECT_EQ(Send(FirstPart()), "held");
   Write(kB, "paid", action::Increment{1});
   EXPECT_EQ(Send(EmptyEnd()), reasons::kRescueTooLate);
   EXPECT_EQ(TextAt(kB, "paid"), "101");
 }
 
-TEST_F(ReplicaRescueTest, AnInterruptedRescueBeginsAgainAndEachPartMayBeRepeated) {
+TEST_F(ReplicatorRescueTest, AnInterruptedRescueBeginsAgainAndEachPartMayBeRepeated) {
   EXPECT_EQ(Send(FirstPart()), "held");
   cluster_.Advance(RescueBuffer::kIdleMsMax);
   Settle();
@@ -111,7 +111,7 @@ TEST_F(ReplicaRescueTest, AnInterruptedRescueBeginsAgainAndEachPartMayBeRepeated
   EXPECT_EQ(TextAt(kB, "paid"), "1100");
 }
 
-TEST_F(ReplicaRescueTest, MergesEarlyIfTheMemoryIsShortAndTakesItsRewritesForNoClient) {
+TEST_F(ReplicatorRescueTest, MergesEarlyIfTheMemoryIsShortAndTakesItsRewritesForNoClient) {
   RescuePart first = FirstPart();
   first.writes.memory_bytes = uint64_t{1} << 63;
   first.writes.rewrites.emplace_back().operations.emplace_back("expires", testing::PutText("2"));
@@ -122,24 +122,24 @@ TEST_F(ReplicaRescueTest, MergesEarlyIfTheMemoryIsShortAndTakesItsRewritesForNoC
   EXPECT_EQ(TextAt(kA, "expires"), "2");
 }
 
-TEST_F(ReplicaRescueTest, ASecondStoreIsTooLateAfterTheFirstOne) {
+TEST_F(ReplicatorRescueTest, ASecondStoreIsTooLateAfterTheFirstOne) {
   EXPECT_EQ(Send(whole_), "merged");
   Settle();
   ++whole_.id;
   for (const testing::NodeIndex node : {kA, kB}) EXPECT_EQ(Send(whole_, node), reasons::kRescueTooLate);
 }
 
-TEST_F(ReplicaRescueTest, AWriteCountsUnlessItsClientCanGetNoReply) {
-  cluster_.Run(kB, [](Replica* replica) { replica->LogUndoableWrites(true); });
+TEST_F(ReplicatorRescueTest, AWriteCountsUnlessItsClientCanGetNoReply) {
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
   Write(kB, "unconfirmed", testing::PutText("1"));
   EXPECT_EQ(Send(whole_), reasons::kRescueTooLate);
-  cluster_.Run(kB, [](Replica* replica) { replica->DiscountUnconfirmed(); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->DiscountUnconfirmed(); });
   EXPECT_EQ(Send(FirstPart()), "held");
 
   Write(kB, "confirmed", testing::PutText("1"));
-  cluster_.Run(kB, [](Replica* replica) { replica->Confirm(UINT64_MAX); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->Confirm(UINT64_MAX); });
   Write(kB, "unconfirmed", testing::PutText("2"));
-  cluster_.Run(kB, [](Replica* replica) { replica->DiscountUnconfirmed(); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->DiscountUnconfirmed(); });
   EXPECT_EQ(Send(EmptyEnd()), reasons::kRescueTooLate);
 }
 

@@ -1,4 +1,4 @@
-// A store with damaged or foreign records. A replica must return a Status or continue to work, but never end
+// A store with damaged or foreign records. A replicator must return a Status or continue to work, but never end
 // the process.
 //
 // An input is a list of changes to a small intact store: a byte for the space and whether the key is removed,
@@ -10,7 +10,7 @@
 #include "services/kv/server/calls/kv_service.h"
 #include "services/storage/storage.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/fuzz/replica_driver.h"
+#include "tests/fuzz/replicator_driver.h"
 #include "tests/fuzz/stored_changes.h"
 
 namespace lamppost::fuzz {
@@ -18,7 +18,7 @@ namespace {
 
 constexpr int kDamagesMax = 64;
 
-void DamageReplica(Input* input, kv::MemoryStorage* storage) {
+void DamageState(Input* input, kv::MemoryStorage* storage) {
   for (int i = 0; i < kDamagesMax && !input->empty(); ++i) {
     const uint8_t byte = input->Byte();
     const kv::Space space = kSpaces[byte % kSpaceCount];
@@ -34,9 +34,9 @@ void DamageReplica(Input* input, kv::MemoryStorage* storage) {
   }
 }
 
-// Makes the replica use its store: it starts, overwrites existing keys, sends a catch-up to an empty peer,
+// Makes the replicator use its store: it starts, overwrites existing keys, sends a catch-up to an empty peer,
 // and receives a write from a peer.
-void Work(ReplicaDriver* driver) {
+void Work(ReplicatorDriver* driver) {
   driver->Group([](kv::RawNode* node) { node->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};
@@ -44,7 +44,7 @@ void Work(ReplicaDriver* driver) {
   answer.boot_id = 1;
   answer.sequence = 1;
   driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(0, answer); });
-  driver->Advance(5000);  // The replica chooses its incarnation, with or without the other peer.
+  driver->Advance(5000);  // The replicator chooses its incarnation, with or without the other peer.
   driver->Group([](kv::RawNode* node) {
     node->Propose(
         {{1,
@@ -54,12 +54,12 @@ void Work(ReplicaDriver* driver) {
     node->Propose({{2, {{"s", kv::action::ChangeFields{change}}}, ""}});
   });
   for (int i = 0; i < 4; ++i) driver->Advance(300);
-  if (driver->replica() == nullptr) return;
+  if (driver->replicator() == nullptr) return;
   kv::SyncMessage message;
   message.clock = {driver->counter(), {"A", uint64_t{1} << 32}};
   message.cluster = "c";
   message.boot_id = 1;
-  message.receiver_incarnation = driver->replica()->state().incarnation;
+  message.receiver_incarnation = driver->replicator()->state().incarnation;
   message.to = {{message.clock.origin, message.clock.counter}};
   message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
       std::vector<kv::KeyedVersion>{{"k", {message.clock, std::nullopt, {}, {}}}});
@@ -79,13 +79,13 @@ void Read(const kv::Store& store) {
 }  // namespace
 }  // namespace lamppost::fuzz
 
-FUZZ_TARGET(stored_replica) {
+FUZZ_TARGET(stored_state) {
   using namespace lamppost;
   fuzz::Input input(fuzz::BytesOf(data, size));
   std::unique_ptr<kv::MemoryStorage> storage = fuzz::SoundStore();
-  fuzz::DamageReplica(&input, storage.get());
-  fuzz::ReplicaDriver driver(fuzz::ReplicaDriver::WithPeers(), std::move(storage));
-  if (driver.replica() != nullptr) {
+  fuzz::DamageState(&input, storage.get());
+  fuzz::ReplicatorDriver driver(fuzz::ReplicatorDriver::WithPeers(), std::move(storage));
+  if (driver.replicator() != nullptr) {
     fuzz::Work(&driver);
   } else {
     const absl::StatusCode code = driver.status().code();

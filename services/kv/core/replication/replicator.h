@@ -1,22 +1,22 @@
-// A replica: the complete logic of a node, as a state machine. Its only I/O is on the store.
+// A replicator: the complete logic of a node, as a state machine. Its only I/O is on the store.
 //
 // RawNode drives it in groups:
 //
-//   replica.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
-//   replica.Propose(…); replica.Receive(…); …          // Any number of inputs.
-//   Output output = replica.TakeOutput();
+//   replicator.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
+//   replicator.Propose(…); replicator.Receive(…); …          // Any number of inputs.
+//   Output output = replicator.TakeOutput();
 //   pipeline.Commit(&output);                          // After an error, the process has to restart.
 //
 // Every output depends on its batch, so CommitPipeline decides when it may leave the node. After a failed
-// commit or flush, the replica must not be used again: the state of the disk is unknown, and only a new
-// replica, opened on it, can continue. The first group takes no inputs; it makes the first counters
+// commit or flush, the replicator must not be used again: the state of the disk is unknown, and only a new
+// replicator, opened on it, can continue. The first group takes no inputs; it makes the first counters
 // available.
 //
 // docs/internals/protocol.md describes the replication protocol.
 //
 // Not thread-safe, except for the clock. Times are milliseconds of a monotonic clock with any zero.
-#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
-#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -45,7 +45,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/peer.h"
 #include "services/kv/core/replication/receiver.h"
-#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/replicator_options.h"
 #include "services/kv/core/replication/rescue.h"
 #include "services/kv/core/replication/sender.h"
 #include "services/kv/core/replication/writer.h"
@@ -63,13 +63,13 @@ enum class ExpiryDuty {
   kNone,  // In any other role at a pair, because a removal could race with a write at the primary.
 };
 
-class Replica {
+class Replicator {
  public:
   // Reads the node's state from the store. The first batch initialises an empty store. FAILED_PRECONDITION:
   // the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH), has an unknown
   // format (FORMAT_UNKNOWN), or another shape (SHAPE_MISMATCH). Only a store that never had a peer may become
-  // a pair. DATA_LOSS: it is unreadable. The store must outlive the replica.
-  static absl::StatusOr<std::unique_ptr<Replica>> Open(ReplicaOptions options, const Store* store);
+  // a pair. DATA_LOSS: it is unreadable. The store must outlive the replicator.
+  static absl::StatusOr<std::unique_ptr<Replicator>> Open(ReplicatorOptions options, const Store* store);
 
   // The clock of this node. It must have observed the counter of a client's request before Propose, and have
   // followed the counter of a peer's message before Receive or ReceiveAnswer. If the clock needs a
@@ -89,14 +89,14 @@ class Replica {
   void Begin(uint64_t now_ms, uint64_t unix_us);
 
   // Applies a client's write. The reply is in the next output. If the write
-  // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
+  // asks for several copies (`replicas`), the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
   // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
   // Proposal::may_have_run_elsewhere. A marked retry at a pair and a pipelined write store their request id
   // even without an effect, or else get the refusal that prevents it. REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
   // Reads keys of this group's proposals together, which is faster.
   void Prefetch(absl::Span<const absl::string_view> keys) { data_.table()->Prefetch(keys); }
-  // Ends all waits for other members. Their writes are answered with the replicas known so far.
+  // Ends all waits for other members. Their writes are answered with the copies known so far.
   void EndReplicaWaits() { held_replies_.EndWaits(); }
 
   // Events of the link to a peer. Discard an answer that arrives after LinkDown, because it may be meant for
@@ -138,7 +138,7 @@ class Replica {
     node_.RefuseWrites(std::move(why), exempt);
   }
 
-  // Sets the room on the disk. The replica rejects large writes and messages that may need more. spare_bytes:
+  // Sets the room on the disk. The replicator rejects large writes and messages that may need more. spare_bytes:
   // the part that the store does not need for itself. It limits the pace of undoable removals.
   void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) { node_.SetFreeDiskBytes(bytes, spare_bytes); }
   // While the disk is short, the node gives up absent members, if it has the authority.
@@ -149,16 +149,16 @@ class Replica {
   void LimitData(bool serves);
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
-  // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
+  // former primary. The fence 0, with which a replicator opens, matches all others. Set the stored fence before
   // the first group.
   void SetFence(uint64_t fence);
-  // A replica opens with Authority::kShared. A change takes effect with the next group.
+  // A replicator opens with Authority::kShared. A change takes effect with the next group.
   void SetAuthority(Authority authority) { authority_ = authority; }
-  // A replica opens with ExpiryDuty::kOwn. A change takes effect with the next group.
+  // A replicator opens with ExpiryDuty::kOwn. A change takes effect with the next group.
   void SetExpiryDuty(ExpiryDuty duty) { expiry_duty_ = duty; }
   // Whether the node removes expired values without waiting for all members.
   bool ExpiresEarly() const { return authority_ == Authority::kSole || members_.HasGivenUpAny(); }
-  // While it is on, the replica keeps the earlier versions of undoable writes, and sends these writes at
+  // While it is on, the replicator keeps the earlier versions of undoable writes, and sends these writes at
   // once.
   void LogUndoableWrites(bool is_on) { writer_.LogUndoableWrites(is_on); }
   // The counter of this process's latest write of any kind; 0: none.
@@ -237,7 +237,7 @@ class Replica {
   // Ends the group.
   Output TakeOutput();
   // Commits an output's batch to the storage that was passed to Open, without a flush. Until the next group
-  // begins, version_vector() describes the committed data. After an error, use neither the replica nor the
+  // begins, version_vector() describes the committed data. After an error, use neither the replicator nor the
   // storage. The storage may consume the batch.
   absl::Status Commit(WriteBatch* batch, Storage* storage);
   // False if the group has met a damaged index, so that Commit will fail.
@@ -248,7 +248,7 @@ class Replica {
   uint64_t NextTimeoutMs() const;
 
   // For status, tests and the driver. Call these between groups.
-  const ReplicaOptions& options() const { return options_; }
+  const ReplicatorOptions& options() const { return options_; }
   bool IsIncarnationDecided() const { return node_.IsDecided(); }
   Origin me() const { return node_.me(); }
   const LocalState& local_state() const { return node_.state(); }
@@ -300,7 +300,7 @@ class Replica {
   uint64_t FirstExpiryUnixMs() const;
 
  private:
-  Replica(ReplicaOptions options, const Store* store);
+  Replicator(ReplicatorOptions options, const Store* store);
   absl::Status Load();
   absl::Status LoadRecords();
 
@@ -356,7 +356,7 @@ class Replica {
   absl::Status WriteRecord(std::vector<Operation> operations);
   void WriteRecords();
 
-  const ReplicaOptions options_;
+  const ReplicatorOptions options_;
   const Store* const store_;
   Group group_;
   // Each part uses only those above it.
@@ -397,4 +397,4 @@ class Replica {
 
 }  // namespace lamppost::kv
 
-#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_H_

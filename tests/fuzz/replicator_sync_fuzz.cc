@@ -1,6 +1,6 @@
-// A replica with hostile or broken peers.
+// A replicator with hostile or broken peers.
 //
-// An input is a list of steps (replica_steps.h): messages, answers, writes, link changes and time. A rejected
+// An input is a list of steps (replicator_steps.h): messages, answers, writes, link changes and time. A rejected
 // message must change nothing, and the clock must follow its rules. In the end, the records in the store must
 // be consistent, and a restart must succeed.
 #include <string>
@@ -10,8 +10,8 @@
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/limits.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/fuzz/replica_driver.h"
-#include "tests/fuzz/replica_steps.h"
+#include "tests/fuzz/replicator_driver.h"
+#include "tests/fuzz/replicator_steps.h"
 #include "tests/fuzz/sync_input.h"
 
 namespace lamppost::fuzz {
@@ -21,15 +21,15 @@ constexpr int kStepsMax = 40;
 
 // The state before a step.
 struct Before {
-  explicit Before(const ReplicaDriver& driver) : state(driver.replica()->state()), clock(driver.counter()) {}
+  explicit Before(const ReplicatorDriver& driver) : state(driver.replicator()->state()), clock(driver.counter()) {}
 
   const kv::State state;
   const uint64_t clock;
 };
 
-void CheckGrown(const Before& before, const ReplicaDriver& driver) {
-  const kv::Replica& replica = *driver.replica();
-  const kv::State& state = replica.state();
+void CheckGrown(const Before& before, const ReplicatorDriver& driver) {
+  const kv::Replicator& replicator = *driver.replicator();
+  const kv::State& state = replicator.state();
   FUZZ_CHECK(before.state.version_vector.IsCoveredBy(state.version_vector), "the version vector decreased");
   FUZZ_CHECK(before.state.incarnation <= state.incarnation, "the incarnation decreased");
   FUZZ_CHECK(before.state.clock_limit <= state.clock_limit, "the clock reservation decreased");
@@ -42,14 +42,14 @@ void CheckGrown(const Before& before, const ReplicaDriver& driver) {
   for (const auto& [origin, counter] : state.version_vector) {
     FUZZ_CHECK(kv::CheckNodeId(origin.node_id).ok(), "the version vector has an invalid node id");
   }
-  for (const kv::Peer& peer : replica.peers()) {
+  for (const kv::Peer& peer : replicator.peers()) {
     FUZZ_CHECK(peer.node_id().empty() || kv::CheckNodeId(peer.node_id()).ok(),
                "a peer has an invalid node id");
   }
 }
 
-void CheckUnchanged(const Before& before, const kv::Replica& replica, const kv::Output& output) {
-  const kv::State& state = replica.state();
+void CheckUnchanged(const Before& before, const kv::Replicator& replicator, const kv::Output& output) {
+  const kv::State& state = replicator.state();
   FUZZ_CHECK(before.state.version_vector == state.version_vector,
              "a rejected message changed the version vector");
   FUZZ_CHECK(before.state.hash == state.hash, "a rejected message changed the content hash");
@@ -61,7 +61,7 @@ void CheckUnchanged(const Before& before, const kv::Replica& replica, const kv::
 
 // Checks that the clock has advanced by at most one for each event. Events are messages, answers, and the
 // node's own writes, such as ledger entries.
-void CheckTicks(const Before& before, const ReplicaDriver& driver, const kv::Output& output) {
+void CheckTicks(const Before& before, const ReplicatorDriver& driver, const kv::Output& output) {
   uint64_t events = output.messages.size() + output.answers.size() + 1;
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     events += operation.space == kv::Space::kData && kv::IsSystemKey(operation.key) ? 1 : 0;
@@ -69,7 +69,7 @@ void CheckTicks(const Before& before, const ReplicaDriver& driver, const kv::Out
   FUZZ_CHECK(driver.counter() <= before.clock + events, "the clock advanced without an event");
 }
 
-void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
+void Receive(ReplicatorDriver* driver, kv::LinkId link, absl::string_view bytes) {
   const auto message = MessageFrom(bytes);
   if (!message.ok() || !driver->Observe(message->clock.counter)) return;
   driver->Advance(0);  // Does all due work, so that it is not attributed to the message.
@@ -78,22 +78,22 @@ void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
   FUZZ_CHECK(driver->status().ok(), "a batch cannot be committed");
   FUZZ_CHECK(output.answers.size() == 1, "a message did not get exactly one answer");
   if (output.answers[0].answer.refusal != kv::Refusal::kNone) {
-    CheckUnchanged(before, *driver->replica(), output);
+    CheckUnchanged(before, *driver->replicator(), output);
   }
   CheckTicks(before, *driver, output);
 }
 
-void ReceiveAnswer(ReplicaDriver* driver, kv::PeerIndex peer, absl::string_view bytes) {
+void ReceiveAnswer(ReplicatorDriver* driver, kv::PeerIndex peer, absl::string_view bytes) {
   const auto answer = AnswerFrom(bytes);
   if (!answer.ok() || !driver->Observe(answer->clock.counter)) return;
   driver->Advance(0);
   const Before before(*driver);
   const kv::Output output = driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(peer, *answer); });
-  FUZZ_CHECK(before.state.hash == driver->replica()->state().hash, "an answer changed the content hash");
+  FUZZ_CHECK(before.state.hash == driver->replicator()->state().hash, "an answer changed the content hash");
   CheckTicks(before, *driver, output);
 }
 
-void Write(ReplicaDriver* driver, absl::string_view key) {
+void Write(ReplicatorDriver* driver, absl::string_view key) {
   kv::Proposal proposal;
   proposal.operations.push_back({std::string(key), kv::action::Put{{kv::Value::Kind::kText, "v"}}});
   if (kv::CheckProposal(proposal, kv::Limits()).ok()) {
@@ -101,7 +101,7 @@ void Write(ReplicaDriver* driver, absl::string_view key) {
   }
 }
 
-void TakeStep(ReplicaDriver* driver, Input* input) {
+void TakeStep(ReplicatorDriver* driver, Input* input) {
   const uint8_t byte = input->Byte();
   const uint8_t which = byte / kStepKinds % 4;
   const kv::PeerIndex peer = which % 2;
@@ -127,10 +127,10 @@ void TakeStep(ReplicaDriver* driver, Input* input) {
 }
 
 // Checks that a restart on this store restores the same state.
-void CheckRestart(const ReplicaDriver& driver) {
-  const auto again = kv::Replica::Open(ReplicaDriver::WithPeers(), driver.store());
+void CheckRestart(const ReplicatorDriver& driver) {
+  const auto again = kv::Replicator::Open(ReplicatorDriver::WithPeers(), driver.store());
   FUZZ_CHECK(again.ok(), "the store cannot be reopened");
-  const kv::State& state = driver.replica()->state();
+  const kv::State& state = driver.replicator()->state();
   FUZZ_CHECK((*again)->version_vector() == state.version_vector && (*again)->state().hash == state.hash,
              "reopening the store changed the state");
 }
@@ -138,10 +138,10 @@ void CheckRestart(const ReplicaDriver& driver) {
 }  // namespace
 }  // namespace lamppost::fuzz
 
-FUZZ_TARGET(replica_sync) {
+FUZZ_TARGET(replicator_sync) {
   using namespace lamppost::fuzz;
   Input input(BytesOf(data, size));
-  ReplicaDriver driver(ReplicaDriver::WithPeers());
+  ReplicatorDriver driver(ReplicatorDriver::WithPeers());
   for (int i = 0; i < kStepsMax && !input.empty(); ++i) {
     const Before before(driver);
     TakeStep(&driver, &input);

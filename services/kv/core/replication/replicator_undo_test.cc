@@ -11,32 +11,32 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/core/testing/operations.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/replicator_fixture.h"
 
 namespace lamppost::kv {
 namespace {
 
 // A is the primary, and B its replica.
-class UndoTest : public testing::ReplicaTest {
+class UndoTest : public testing::ReplicatorTest {
  protected:
   using Values = std::map<std::string, std::string>;
   static constexpr testing::NodeIndex kA = 0, kB = 1;
 
-  explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicaTest(tuning, Shape::kPair) {
+  explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicatorTest(tuning, Shape::kPair) {
     SetFence(kA, 1);
     SetFence(kB, 1);
-    cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
     Settle();
   }
 
   void SetFence(testing::NodeIndex node, uint64_t fence) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetFence(fence); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetFence(fence); });
   }
   void Write(testing::NodeIndex node, std::string key, Action action, bool is_undoable = true) {
     Proposal proposal;
     proposal.operations.emplace_back(std::move(key), std::move(action));
     proposal.is_undoable = is_undoable;
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
   }
   void Put(testing::NodeIndex node, std::string key, std::string text) {
@@ -45,17 +45,17 @@ class UndoTest : public testing::ReplicaTest {
   // Undoes the writes that B lacks, and ends the fence. Returns the number of keys.
   size_t UndoAndRejoin() {
     absl::StatusOr<size_t> keys;
-    cluster_.Run(kA, [&](Replica* replica) {
-      keys = replica->Undo(cluster_.replica(kB).version_vector().At(replica->me()));
-      replica->SetFence(2);
+    cluster_.Run(kA, [&](Replicator* replicator) {
+      keys = replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me()));
+      replicator->SetFence(2);
     });
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
-    EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+    EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
     EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo/", "undo0")->Valid());
     Settle();
-    EXPECT_TRUE(cluster_.replica(kA).Converged());
+    EXPECT_TRUE(cluster_.replicator(kA).Converged());
     for (const auto node : {kA, kB})
-      EXPECT_EQ(cluster_.replica(node).peers()[0].link().repair().repaired_buckets(), 0);
+      EXPECT_EQ(cluster_.replicator(node).peers()[0].link().repair().repaired_buckets(), 0);
     return keys.value();
   }
   Values ValuesAt(testing::NodeIndex node) const {
@@ -94,7 +94,7 @@ class RetryTest : public UndoTest {
     return proposal;
   }
   absl::StatusOr<WriteResult> Send(testing::NodeIndex node, const Proposal& proposal) {
-    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     return recorder_.last_reply;
   }
   // Returns the sum, with a star if it is that of an earlier attempt.
@@ -103,7 +103,7 @@ class RetryTest : public UndoTest {
     return absl::StrCat(result.sum.value(), result.replayed ? "*" : "");
   }
   void ConfirmAll() {
-    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(UINT64_MAX); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->Confirm(UINT64_MAX); });
   }
 };
 
@@ -178,10 +178,10 @@ TEST_F(RetryTest, AWriteThatNeitherCountsNorDecidesRunsAgain) {
 // Otherwise a condition on the first version would miss the second change.
 TEST_F(RetryTest, WritesThatShowTheirVersionsShareNoEvent) {
   Timestamp first;
-  cluster_.Run(kA, [&](Replica* replica) {
+  cluster_.Run(kA, [&](Replicator* replicator) {
     for (const char* const name : {"a", "b"}) {
-      first = {replica->version_vector().At(replica->me()), replica->me()};
-      replica->Propose(Request("", "set", action::ChangeFields{{Value::Kind::kSet, {{name, Value()}}}}));
+      first = {replicator->version_vector().At(replicator->me()), replicator->me()};
+      replicator->Propose(Request("", "set", action::ChangeFields{{Value::Kind::kSet, {{name, Value()}}}}));
     }
   });
   EXPECT_LT(first, recorder_.last_reply.value().version);
@@ -200,9 +200,9 @@ TEST_F(RetryTest, AnUndoneResolutionOpensItsConflictAgain) {
   EXPECT_EQ(Send(kA, resolution).value().resolved, 1u);
   UndoAndRejoin();
   EXPECT_EQ(UndoneAt(kA), Values());
-  cluster_.Run(kA, [&](Replica* replica) {
-    replica->Propose(resolution);
-    EXPECT_FALSE(replica->key_changes()->From(0).empty()) << "its answer has to wait for this commit";
+  cluster_.Run(kA, [&](Replicator* replicator) {
+    replicator->Propose(resolution);
+    EXPECT_FALSE(replicator->key_changes()->From(0).empty()) << "its answer has to wait for this commit";
   });
   EXPECT_EQ(recorder_.last_reply.value().resolved, 1u);
 }
@@ -259,7 +259,7 @@ TEST_F(OutcomeTest, AFirstAttemptThatFailsStaysARead) {
   Put(kA, "lock", "taken");
   ConfirmAll();
   EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "CONDITION_FAILED");
-  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
   Write(kA, "lock", action::Delete());
   EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "");
 }
@@ -271,7 +271,7 @@ TEST_F(OutcomeTest, AnUndoForgetsAnOutcomeThatThePeerLacksAndACatchUpBringsAFina
   EXPECT_EQ(ReasonAt(kA, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
   ConfirmAll();
   EXPECT_EQ(ReasonAt(kA, Take("undone", /*is_retry=*/true)), "CONDITION_FAILED");
-  EXPECT_TRUE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_TRUE(cluster_.replicator(kA).HasUnconfirmed());
   Write(kB, "lock", action::Delete());
   EXPECT_EQ(UndoAndRejoin(), 0u);
   EXPECT_EQ(ReasonAt(kB, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
@@ -302,9 +302,9 @@ TEST_F(OutcomeTest, ARetryWhoseIdCannotBeStoredGetsThatRefusal) {
   retry.transact = [](Transaction*) { return std::vector<Operation>(); };
   retry.is_retry = true;
   const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "");
-  cluster_.Run(kA, [&](Replica* replica) { replica->RefuseWrites(full); });
+  cluster_.Run(kA, [&](Replicator* replicator) { replicator->RefuseWrites(full); });
   EXPECT_EQ(ReasonAt(kA, retry), "DISK_FULL");
-  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   EXPECT_FALSE(Send(kA, retry).value().replayed);
   EXPECT_TRUE(Send(kA, retry).value().replayed);
 }
@@ -322,9 +322,9 @@ TEST_F(OutcomeTest, NoWriteOfAStreamRunsAfterARefusedOne) {
     return recorder_.last_reply.status().code();
   };
   const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "");
-  cluster_.Run(kA, [&](Replica* replica) { replica->RefuseWrites(full, Exempt::kDeletions); });
+  cluster_.Run(kA, [&](Replicator* replicator) { replicator->RefuseWrites(full, Exempt::kDeletions); });
   EXPECT_EQ(send_all(), absl::StatusCode::kAborted);
-  cluster_.Run(kA, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   EXPECT_EQ(send_all(), absl::StatusCode::kOk);
   EXPECT_EQ(ValuesAt(kA), Values());
 }
@@ -332,7 +332,7 @@ TEST_F(OutcomeTest, NoWriteOfAStreamRunsAfterARefusedOne) {
 class PairExpiryTest : public RetryTest {
  protected:
   void SetDuty(testing::NodeIndex node, ExpiryDuty duty) {
-    cluster_.Run(node, [&](Replica* replica) { replica->SetExpiryDuty(duty); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetExpiryDuty(duty); });
   }
   // Nothing has expired before.
   void PassExpiries() {
@@ -353,7 +353,7 @@ TEST_F(PairExpiryTest, OnlyThePrimaryRemovesExpiredAndEmptiedKeysWhicheverNodeHa
   SetDuty(kA, ExpiryDuty::kAll);
   Settle();
   EXPECT_EQ(ValuesAt(kB), Values());
-  EXPECT_TRUE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_TRUE(cluster_.replicator(kA).HasUnconfirmed());
 }
 
 TEST_F(PairExpiryTest, TheUndoLogHoldsOnlyAFewRemovedValues) {
@@ -364,7 +364,7 @@ TEST_F(PairExpiryTest, TheUndoLogHoldsOnlyAFewRemovedValues) {
   PassExpiries();
   for (const size_t left : {6, 2, 0}) {
     EXPECT_EQ(ValuesAt(kA).size(), left);
-    EXPECT_GT(cluster_.replica(kA).NextTimeoutMs(), 0u);
+    EXPECT_GT(cluster_.replicator(kA).NextTimeoutMs(), 0u);
     ConfirmAll();
     Settle();
   }
@@ -375,10 +375,10 @@ TEST_F(PairExpiryTest, TheUndoLogCopiesNoValueThatDoesNotFit) {
   SetDuty(kB, ExpiryDuty::kNone);
   Write(kB, "large", testing::PutText(std::string(1 << 20, 'x'), Expiry::After(kTtlMs)));
   Write(kB, "small", testing::PutText("x", Expiry::After(kTtlMs)));
-  cluster_.Run(kA, [](Replica* replica) { replica->SetFreeDiskBytes(1 << 20, /*spare_bytes=*/0); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->SetFreeDiskBytes(1 << 20, /*spare_bytes=*/0); });
   PassExpiries();
   EXPECT_EQ(ValuesAt(kA).size(), 1u);
-  cluster_.Run(kA, [](Replica* replica) { replica->SetFreeDiskBytes(4 << 20, /*spare_bytes=*/0); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->SetFreeDiskBytes(4 << 20, /*spare_bytes=*/0); });
   Settle();
   EXPECT_EQ(ValuesAt(kA).size(), 0u);
 }
@@ -428,7 +428,7 @@ TEST_F(UndoTest, TakesBackAnEventThatFillsSeveralRecords) {
   }
   Settle();
   SetFence(kB, 2);
-  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+  cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
   Put(kA, "later", "new");
   EXPECT_EQ(UndoAndRejoin(), 6u);
   EXPECT_TRUE(ValuesAt(kA) == ValuesAt(kB));
@@ -479,9 +479,9 @@ TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
     Write(kA, absl::StrCat(i), testing::PutText(std::string(size_t{1} << 20, 'v')), /*is_undoable=*/false);
     deletion.operations.emplace_back(absl::StrCat(i), action::Delete());
   }
-  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(deletion); });
+  cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(deletion); });
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
-  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
 }
 
 TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
@@ -491,12 +491,12 @@ TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
       {"a", testing::PutText("text")}, {"a", action::Increment{1}},  // Fails.
       {"b", action::Increment{1}},     {"b", action::Increment{2}},     {"c", testing::PutText("3")},
       {"ended", action::Increment{4}}, {"grpc", testing::PutText("5")}, {"d", testing::PutText("6")}};
-  cluster_.Run(kA, [&](Replica* replica) {
+  cluster_.Run(kA, [&](Replicator* replicator) {
     for (const auto& [key, action] : writes) {
       Proposal proposal;
       proposal.operations.emplace_back(key, action);
       proposal.is_undoable = key != "grpc";
-      replica->Propose(proposal);
+      replicator->Propose(proposal);
     }
   });
   Settle();
@@ -519,10 +519,10 @@ class LargeUndoTest : public UndoTest {
     SetFence(kB, 2);
     for (const auto& [key, text] : kept_) Write(kA, key, action::Delete());
     Put(kA, "new", "lost");
-    cluster_.Run(kA, [&](Replica* replica) {
-      EXPECT_EQ(replica->Undo(cluster_.replica(kB).version_vector().At(replica->me())).value_or(0), 6u);
-      replica->SetFence(2);
-      replica->Confirm(UINT64_MAX);
+    cluster_.Run(kA, [&](Replicator* replicator) {
+      EXPECT_EQ(replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me())).value_or(0), 6u);
+      replicator->SetFence(2);
+      replicator->Confirm(UINT64_MAX);
     });
   }
 
@@ -530,12 +530,12 @@ class LargeUndoTest : public UndoTest {
     Settle();
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
     EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo", "undp")->Valid());
-    EXPECT_TRUE(cluster_.replica(kA).Converged());
+    EXPECT_TRUE(cluster_.replicator(kA).Converged());
     for (const auto node : {kA, kB}) {
       EXPECT_EQ(ValuesAt(node), kept_);
       EXPECT_EQ(UndoneAt(node).size(), 6u);
       EXPECT_EQ(UndoneAt(node)["new"], "lost");
-      EXPECT_EQ(cluster_.replica(node).peers()[0].link().repair().repaired_buckets(), 0);
+      EXPECT_EQ(cluster_.replicator(node).peers()[0].link().repair().repaired_buckets(), 0);
     }
   }
 
@@ -544,10 +544,10 @@ class LargeUndoTest : public UndoTest {
 
 TEST_F(LargeUndoTest, TakesSeveralCommitsAndServesNoClientMeanwhile) {
   EXPECT_EQ(ValuesAt(kA), (Values{{"a", "1"}, {"new", "lost"}}));
-  EXPECT_EQ(cluster_.replica(kA).readiness(), Readiness::kFilling);
+  EXPECT_EQ(cluster_.replicator(kA).readiness(), Readiness::kFilling);
   Proposal proposal;
   proposal.operations.emplace_back("e", testing::PutText("would be overwritten"));
-  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+  cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "FILLING");
   ExpectWholeUndo();
 }
@@ -555,15 +555,15 @@ TEST_F(LargeUndoTest, TakesSeveralCommitsAndServesNoClientMeanwhile) {
 // The node restarts without a fence, so only the undo keeps the writes from B.
 TEST_F(LargeUndoTest, ContinuesAfterEachCrash) {
   int crashes = 0;
-  for (; cluster_.replica(kA).IsUndoing(); ++crashes) {
+  for (; cluster_.replicator(kA).IsUndoing(); ++crashes) {
     ASSERT_LT(crashes, 6);
     cluster_.Crash(kA, testing::Notice::kAtOnce);
     ASSERT_TRUE(cluster_.Start(kA).ok());
-    ASSERT_TRUE(cluster_.replica(kA).IsUndoing());
+    ASSERT_TRUE(cluster_.replicator(kA).IsUndoing());
     const Values before = ValuesAt(kA);
     for (int group = 0; group < 100 && ValuesAt(kA) == before; ++group) {
       cluster_.Advance(250);
-      cluster_.Run(kA, [](Replica*) {});
+      cluster_.Run(kA, [](Replicator*) {});
     }
   }
   EXPECT_EQ(crashes, 5);
@@ -576,7 +576,7 @@ class OwedWritesTest : public UndoTest {
   OwedWritesTest() {
     Put(kA, "confirmed", "1");
     Settle();
-    cluster_.Run(kA, [](Replica* replica) { replica->Confirm(replica->last_written_counter()); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->Confirm(replicator->last_written_counter()); });
     Settle();
     SetFence(kB, 2);
   }
@@ -586,12 +586,12 @@ class OwedWritesTest : public UndoTest {
     return OwedWrites::Of("A", StoredState(), StoredState(), is_pair);
   }
   bool HasB(const OwedWrites& owed) const {
-    return owed.AreHeldBy(cluster_.replica(kB).me(), cluster_.replica(kB).version_vector());
+    return owed.AreHeldBy(cluster_.replicator(kB).me(), cluster_.replicator(kB).version_vector());
   }
   void ServeAlone() {
-    cluster_.Run(kA, [](Replica* replica) {
-      replica->LogUndoableWrites(false);
-      replica->Confirm(UINT64_MAX);
+    cluster_.Run(kA, [](Replicator* replicator) {
+      replicator->LogUndoableWrites(false);
+      replicator->Confirm(UINT64_MAX);
     });
   }
 };
@@ -616,18 +616,18 @@ TEST_F(OwedWritesTest, AnUnconfirmedWriteIsOwedOnceItsNodeServesAlone) {
 
 TEST_F(OwedWritesTest, AWriteInTheUndoLogIsOwedToAPeerThatMayHaveConfirmedAndLostIt) {
   Put(kA, "unconfirmed", "1");
-  const Replica& b = cluster_.replica(kB);
+  const Replicator& b = cluster_.replicator(kB);
   EXPECT_FALSE(Owed().AreHeldBy({"B", b.me().incarnation + 1}, b.version_vector()));
 }
 
 TEST_F(OwedWritesTest, AReplicaOwesThePrimaryTheWritesThatItsBackupLacks) {
   SetFence(kA, 2);
   Settle();
-  const VersionVector backup = cluster_.replica(kB).version_vector();
+  const VersionVector backup = cluster_.replicator(kB).version_vector();
   Put(kB, "later", "1");
   Settle();
-  EXPECT_FALSE(Owed().AreHeldBy(cluster_.replica(kB).me(), backup));
-  EXPECT_TRUE(Owed(/*is_pair=*/false).AreHeldBy(cluster_.replica(kB).me(), backup));
+  EXPECT_FALSE(Owed().AreHeldBy(cluster_.replicator(kB).me(), backup));
+  EXPECT_TRUE(Owed(/*is_pair=*/false).AreHeldBy(cluster_.replicator(kB).me(), backup));
 }
 
 TEST_F(OwedWritesTest, RecordsRevealTheWritesThatAnOutdatedStateLacks) {
@@ -654,8 +654,8 @@ TEST_F(UndoTest, EachUndoLeavesOnlyItsFirstValuesInTheLedger) {
     for (size_t i = 0; i < keys; ++i)
       proposal.operations.emplace_back(absl::StrCat(prefix, i), testing::PutText("v"));
     proposal.is_undoable = true;
-    cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
-    cluster_.Run(kA, [&](Replica* replica) { EXPECT_EQ(replica->Undo(0).value(), keys); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
+    cluster_.Run(kA, [&](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value(), keys); });
   };
   undo_puts("many", entries_max + 500, 2);
   EXPECT_EQ(ValuesAt(kA), Values());

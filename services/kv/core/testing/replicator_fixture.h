@@ -1,6 +1,6 @@
-// For tests: two connected replicas, A and B, and forged messages from B to A.
-#ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICA_FIXTURE_H_
-#define LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICA_FIXTURE_H_
+// For tests: two connected replicators, A and B, and forged messages from B to A.
+#ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICATOR_FIXTURE_H_
+#define LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICATOR_FIXTURE_H_
 
 #include <functional>
 #include <memory>
@@ -53,16 +53,16 @@ inline std::vector<NodeSpec> TwoNodes(Shape shape) {
   return nodes;
 }
 
-class ReplicaTest : public ::testing::Test {
+class ReplicatorTest : public ::testing::Test {
  protected:
-  explicit ReplicaTest(const Tuning& tuning = Tuning(), Shape shape = Shape::kCluster)
+  explicit ReplicatorTest(const Tuning& tuning = Tuning(), Shape shape = Shape::kCluster)
       : cluster_(TwoNodes(shape), tuning, &recorder_) {
     EXPECT_TRUE(cluster_.Start(0).ok());
     EXPECT_TRUE(cluster_.Start(1).ok());
     Settle();
   }
 
-  // Lets A learn this ReplicaOptions::memory_bytes_max from an answer of B.
+  // Lets A learn this ReplicatorOptions::memory_bytes_max from an answer of B.
   void ReportMemoryOfB(uint64_t bytes) {
     cluster_.Advance(250);
     cluster_.RunUntilIdle(0);
@@ -89,12 +89,12 @@ class ReplicaTest : public ::testing::Test {
   // Returns a valid message from B to A with one write.
   SyncMessage ValidMessage() const {
     SyncMessage message;
-    message.clock = {cluster_.replica(0).state().max_write + 1000, cluster_.replica(1).me()};
+    message.clock = {cluster_.replicator(0).state().max_write + 1000, cluster_.replicator(1).me()};
     message.cluster = "test";
-    message.boot_id = cluster_.replica(0).peers()[0].report().boot_id;
-    message.receiver_incarnation = cluster_.replica(0).me().incarnation;
+    message.boot_id = cluster_.replicator(0).peers()[0].report().boot_id;
+    message.receiver_incarnation = cluster_.replicator(0).me().incarnation;
     const uint64_t counter = message.clock.counter - 1;
-    message.from = {{message.clock.origin, cluster_.replica(0).version_vector().At(message.clock.origin)}};
+    message.from = {{message.clock.origin, cluster_.replicator(0).version_vector().At(message.clock.origin)}};
     message.to = {{message.clock.origin, counter}};
     Version version;
     version.timestamp = {counter, message.clock.origin};
@@ -111,11 +111,11 @@ class ReplicaTest : public ::testing::Test {
 
   // Delivers the message to A and returns A's answer. Checks that a rejected message changes nothing.
   Refusal SendToA(const SyncMessage& message) {
-    const VersionVector version_vector = cluster_.replica(0).version_vector();
+    const VersionVector version_vector = cluster_.replicator(0).version_vector();
     cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), message}});
     const Refusal refusal = recorder_.last_answer.refusal;
     if (refusal != Refusal::kNone) {
-      EXPECT_EQ(cluster_.replica(0).version_vector(), version_vector);
+      EXPECT_EQ(cluster_.replicator(0).version_vector(), version_vector);
       EXPECT_TRUE(Dump(cluster_.disk(0), Tombstones::kIncluded).empty());
     }
     return refusal;
@@ -127,4 +127,4 @@ class ReplicaTest : public ::testing::Test {
 
 }  // namespace lamppost::kv::testing
 
-#endif  // LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICA_FIXTURE_H_
+#endif  // LAMPPOST_SERVICES_KV_CORE_TESTING_REPLICATOR_FIXTURE_H_

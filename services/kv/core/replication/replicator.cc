@@ -1,4 +1,4 @@
-#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/replicator.h"
 
 #include <algorithm>
 #include <functional>
@@ -36,7 +36,7 @@ absl::Status OutcomeUnknown(absl::string_view why) {
       absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
-// Whether a replica can have written this state. Each batch reserves the counters of its group, so no counter
+// Whether a replicator can have written this state. Each batch reserves the counters of its group, so no counter
 // in the state can exceed the limit.
 bool IsPossible(const State& state) {
   const uint64_t greatest =
@@ -137,7 +137,7 @@ bool MakesRoom(const SyncMessage& message, Table* table) {
 
 }  // namespace
 
-Replica::Replica(ReplicaOptions options, const Store* store)
+Replicator::Replicator(ReplicatorOptions options, const Store* store)
     : options_(std::move(options)),
       store_(store),
       node_(options_, &group_),
@@ -153,16 +153,16 @@ Replica::Replica(ReplicaOptions options, const Store* store)
   data_.table()->ObserveElements(std::bind_front(&Ledger::OnElementEnding, &ledger_));
 }
 
-absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, const Store* store) {
-  std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
-  if (absl::Status status = replica->Load(); !status.ok()) return status;
-  replica->node_.AdoptShape();
-  replica->node_.DrawClusterId();
-  replica->node_.StartClock();
-  return replica;
+absl::StatusOr<std::unique_ptr<Replicator>> Replicator::Open(ReplicatorOptions options, const Store* store) {
+  std::unique_ptr<Replicator> replicator(new Replicator(std::move(options), store));
+  if (absl::Status status = replicator->Load(); !status.ok()) return status;
+  replicator->node_.AdoptShape();
+  replicator->node_.DrawClusterId();
+  replicator->node_.StartClock();
+  return replicator;
 }
 
-absl::Status Replica::Load() {
+absl::Status Replicator::Load() {
   absl::StatusOr<std::optional<std::string>> format = store_->Get(Space::kMeta, kFormatKey);
   if (!format.ok()) return format.status();
   if (!*format) {
@@ -210,7 +210,7 @@ absl::Status Replica::Load() {
   return data_.Load();
 }
 
-absl::Status Replica::LoadRecords() {
+absl::Status Replicator::LoadRecords() {
   const std::unique_ptr<Cursor> cursor = store_->Scan(Space::kData, absl::string_view("\0", 1), "\1");
   RecordDecoder decoder(&data_.state().dictionary);
   for (; cursor->Valid(); cursor->Next()) {
@@ -229,13 +229,13 @@ absl::Status Replica::LoadRecords() {
   return cursor->status();
 }
 
-uint64_t Replica::StartDelayMs(uint64_t unix_us) const {
+uint64_t Replicator::StartDelayMs(uint64_t unix_us) const {
   const uint64_t counter = node_.clock()->now();
   if (!IsHybridCounter(counter) || counter <= unix_us) return 0;
   return std::min(counter - unix_us, LamportClock::kBlock) / 1000 + 1;
 }
 
-void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
+void Replicator::Begin(uint64_t now_ms, uint64_t unix_us) {
   group_.unix_us = unix_us;
   group_.unix_ms = unix_us / 1000;
   group_.now_ms = std::max(group_.now_ms, now_ms);
@@ -286,7 +286,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
 // | a peer may have writes of the incarnation that are missing here       | new incarnation |
 // | a peer's final answer is missing                                      | new incarnation |
 // | otherwise                                                             | continue        |
-void Replica::DecideIncarnation() {
+void Replicator::DecideIncarnation() {
   const DataState& data = data_.state();
   const Origin stored = node_.stored_origin();
   const bool is_latest = options_.continuity == Continuity::kProven;
@@ -308,7 +308,7 @@ void Replica::DecideIncarnation() {
   sender_.StartIncarnation();
 }
 
-void Replica::StartNewIncarnation(const std::string& why) {
+void Replicator::StartNewIncarnation(const std::string& why) {
   node_.StartIncarnation(std::max(node_.state().incarnation, members_.NewestIncarnation(options_.node_id)),
                          why);
   data_.AddIncarnation(node_.stored_origin());
@@ -316,12 +316,12 @@ void Replica::StartNewIncarnation(const std::string& why) {
 }
 
 // If a peer has writes of this incarnation that are unknown here, their timestamps must not be issued again.
-void Replica::CompareOwnWrites(uint64_t known_to_peer) {
+void Replicator::CompareOwnWrites(uint64_t known_to_peer) {
   if (node_.IsDecided() && known_to_peer > data_.version_vector().At(me()))
     StartNewIncarnation("a peer has writes of the last incarnation that are missing here");
 }
 
-void Replica::Propose(Proposal proposal) {
+void Replicator::Propose(Proposal proposal) {
   if (node_.IsDecided()) return Write(std::move(proposal));
   if (waiting_.size() < options_.waiting_proposals_max) {
     waiting_.push_back(std::move(proposal));
@@ -335,7 +335,7 @@ void Replica::Propose(Proposal proposal) {
        proposal.is_undoable});
 }
 
-void Replica::Write(Proposal&& proposal) {
+void Replicator::Write(Proposal&& proposal) {
   Proposal request;  // The fields that the reply needs.
   request.id = proposal.id;
   request.replicas = proposal.replicas;
@@ -361,7 +361,7 @@ void Replica::Write(Proposal&& proposal) {
 //   pair can promise that, because the attempt may arrive at any node.
 // - Suppose that a stream removes an absent member of a set, and then adds it. If the client sends both
 //   writes again, the second one is replayed. So the first one must not run either.
-absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
+absl::StatusOr<WriteResult> Replicator::WriteNow(Proposal&& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
   if (auto replayed = Replay(tag, proposal)) return *std::move(replayed);
   const bool stores_any_outcome =
@@ -379,7 +379,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
 }
 
 // The table keeps no value, so an Expire reads its key again. The caller of this attempt may see that value.
-std::optional<absl::StatusOr<WriteResult>> Replica::Replay(const RequestTag& tag, const Proposal& proposal) {
+std::optional<absl::StatusOr<WriteResult>> Replicator::Replay(const RequestTag& tag, const Proposal& proposal) {
   std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
   if (!replayed || !replayed->ok()) return replayed;
   WriteResult& result = **replayed;
@@ -392,7 +392,7 @@ std::optional<absl::StatusOr<WriteResult>> Replica::Replay(const RequestTag& tag
   return replayed;
 }
 
-absl::StatusOr<WriteResult> Replica::Execute(Proposal&& proposal, RequestTag tag) {
+absl::StatusOr<WriteResult> Replicator::Execute(Proposal&& proposal, RequestTag tag) {
   if (proposal.ReadsKeys() || proposal.resolution_request || IsUndoing()) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
     if (proposal.may_have_run_elsewhere && !proposal.MayRunTwice())
@@ -414,7 +414,7 @@ absl::StatusOr<WriteResult> Replica::Execute(Proposal&& proposal, RequestTag tag
 }
 
 // Replaces the operations by those of the proposal's transaction.
-absl::Status Replica::Transact(Proposal* proposal) {
+absl::Status Replicator::Transact(Proposal* proposal) {
   const auto list_names = [&] { return writer_.ListNamesFor(proposal, LeastCounter()); };
   const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count(),
                                    proposal->has_all_writes};
@@ -425,7 +425,7 @@ absl::Status Replica::Transact(Proposal* proposal) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, RequestTag tag) {
+absl::StatusOr<WriteResult> Replicator::ResolveConflicts(const Proposal& request, RequestTag tag) {
   absl::StatusOr<PlannedResolution> plan =
       PlanResolution(request, ledger_, data_.table(), data_.version_vector(), group_.unix_ms);
   if (!plan.ok()) return plan.status();
@@ -438,11 +438,11 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
   return result;
 }
 
-uint64_t Replica::LeastCounter() const {
+uint64_t Replicator::LeastCounter() const {
   return options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
 }
 
-absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal&& proposal, RequestTag tag) {
+absl::StatusOr<WriteResult> Replicator::WriteUnchecked(Proposal&& proposal, RequestTag tag) {
   if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
     proposal.session = floors_.Expand(std::move(proposal.session));
   absl::StatusOr<Writer::Written> written = writer_.Write(
@@ -460,7 +460,7 @@ absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal&& proposal, Request
   return std::move(written->result);
 }
 
-void Replica::Receive(LinkId link, const SyncMessage& message) {
+void Replicator::Receive(LinkId link, const SyncMessage& message) {
   writer_.EndEvent();
   const std::string& sender = message.clock.origin.node_id;
   Refusal refusal = members_.CheckSender(message);
@@ -487,7 +487,7 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
 }
 
 // Whether the message can be merged in its present order.
-Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
+Refusal Replicator::Admit(LinkId link, const SyncMessage& message) {
   const bool is_for_this_incarnation = message.receiver_incarnation == node_.state().incarnation;
   if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
   if (node_.IsFencedFrom(message.fence)) return Refusal::kOtherFence;
@@ -502,7 +502,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
   return fits ? Refusal::kNone : Refusal::kGap;
 }
 
-Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
+Refusal Replicator::Merge(LinkId link, const SyncMessage& message) {
   if (MustSendFullSyncFirst(message)) return Refusal::kBusy;
   const bool lacks_room = (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) ||
                           !node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok();
@@ -537,7 +537,7 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
 
 // Suppose that this node stored an id without its write, and that the sender then undid the write. A retry
 // would report a write that no node has. So the ids commit with the version vector that covers them.
-void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
+void Replicator::AdoptRequests(LinkId link, const SyncMessage& message) {
   const auto adopt = [this](const RequestRecord& request) {
     data_.table()->NoteProgress(StepsForARecord(request.tag.id.size()));
     if (version_vector().Covers(request.version)) data_.requests()->Adopt(request, &group_.output.batch);
@@ -546,7 +546,7 @@ void Replica::AdoptRequests(LinkId link, const SyncMessage& message) {
   if (message.requests) absl::c_for_each(*message.requests, adopt);
 }
 
-absl::StatusOr<bool> Replica::Rescue(RescuePart part) {
+absl::StatusOr<bool> Replicator::Rescue(RescuePart part) {
   if (rescue_.HasAccepted(part)) return rescue_.memory_bytes() == 0;
   SyncMessage message;
   message.clock = {part.version_vector.Max(), part.store};
@@ -567,7 +567,7 @@ absl::StatusOr<bool> Replica::Rescue(RescuePart part) {
 }
 
 // The end counts as the write of a client, because another store would not know these writes either.
-absl::Status Replica::MergeRescued(SyncMessage message, RescuedWrites writes) {
+absl::Status Replicator::MergeRescued(SyncMessage message, RescuedWrites writes) {
   writer_.EndEvent();
   CompareOwnWrites(message.to.At(me()));
   if (message.to.NewestIncarnation(options_.node_id) > me().incarnation) {
@@ -581,7 +581,7 @@ absl::Status Replica::MergeRescued(SyncMessage message, RescuedWrites writes) {
   message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(writes.versions));
   const size_t first_key_change = key_changes()->Seal();
   const Refusal refusal = merger_.Merge(
-      message, [] { return false; }, std::bind_front(&Replica::OnLoss, this));
+      message, [] { return false; }, std::bind_front(&Replicator::OnLoss, this));
   const bool is_complete = refusal == Refusal::kNone && message.last;
   if (is_complete) data_.RaiseVersionVector(message.to);
   MergeSiblings(first_key_change);
@@ -591,7 +591,7 @@ absl::Status Replica::MergeRescued(SyncMessage message, RescuedWrites writes) {
                    "cannot rescue: the store of this node is damaged, too; see its log");
 }
 
-absl::Status Replica::Rewrite(Proposal proposal) {
+absl::Status Replicator::Rewrite(Proposal proposal) {
   proposal.is_rescued = true;
   if (proposal.transact) {
     if (absl::Status status = Transact(&proposal); !status.ok()) return status;
@@ -607,7 +607,7 @@ absl::Status Replica::Rewrite(Proposal proposal) {
 // Suppose that the node adopted the vector while a member had a write that is unreadable in the store. No
 // catch-up would bring that write any more. Only the store's own node may be absent, because any new store of
 // it has got its data from the others.
-absl::Status Replica::CheckRescue(const SyncMessage& message) const {
+absl::Status Replicator::CheckRescue(const SyncMessage& message) const {
   if (!node_.IsDecided()) return CheckReady(Readiness::kStarting);
   if (IsUndoing()) return CheckReady(Readiness::kFilling);
   if (std::optional<absl::Status> refusal = WriteRefusal()) return *std::move(refusal);
@@ -649,7 +649,7 @@ absl::Status Replica::CheckRescue(const SyncMessage& message) const {
 // Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,
 // neither would serve, and no client could delete the keys that do not fit. So the lower id sends first. The
 // message alone would not show when that is done, because the peer resumes from its earlier snapshot.
-bool Replica::MustSendFullSyncFirst(const SyncMessage& message) const {
+bool Replicator::MustSendFullSyncFirst(const SyncMessage& message) const {
   const std::string& sender = message.clock.origin.node_id;
   if (!message.full || sender < options_.node_id || IsFilling()) return false;
   VersionVector known = message.to;
@@ -663,12 +663,12 @@ bool Replica::MustSendFullSyncFirst(const SyncMessage& message) const {
 // sort before them. The full Sync would never reach the ranges that make room. So the node *prunes*: it takes
 // only the deletions of the remaining ranges, and then refuses the end, so that the sender begins again. If
 // the room still does not suffice, later deletions reach the node in the same way.
-bool Replica::MayPrune(const SyncMessage& message) const {
+bool Replicator::MayPrune(const SyncMessage& message) const {
   return message.full && data_.HasCountersOfOthers() && !message.gc_watermark.IsCoveredBy(version_vector()) &&
          group_.now_ms >= pruning_due_ms_;
 }
 
-Refusal Replica::FinishPruning(LinkId link, const SyncMessage& message) {
+Refusal Replicator::FinishPruning(LinkId link, const SyncMessage& message) {
   receiver_.Pruned(link, message, group_.now_ms);
   data_.SetFilling(true);
   if (!message.last) return Refusal::kNone;
@@ -677,12 +677,12 @@ Refusal Replica::FinishPruning(LinkId link, const SyncMessage& message) {
 }
 
 // A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
-void Replica::EndFillingIfComplete() {
+void Replicator::EndFillingIfComplete() {
   if (!data_.state().filling || node_.IsNonmember() || !members_.HasDataOfAllNodes()) return;
   if (!receiver_.IsReceivingFull() && !members_.CanCompletePartiallySynced()) data_.SetFilling(false);
 }
 
-void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
+void Replicator::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
   if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
   if (!ledger_.AddLoss(key, winner, loser)) return;
   if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(std::string(OwnerOf(key)), winner, loser);
@@ -690,7 +690,7 @@ void Replica::OnLoss(const std::string& key, const Version& winner, const Versio
 
 // Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
 // never receives one of the siblings gets the result in the catch-up that covers that sibling.
-void Replica::MergeSiblings(size_t first_key_change) {
+void Replicator::MergeSiblings(size_t first_key_change) {
   const std::map<std::string, Merger::Siblings> siblings = merger_.TakeSiblings();
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
@@ -705,7 +705,7 @@ void Replica::MergeSiblings(size_t first_key_change) {
     for (const auto& [loser, winner] : lost_headers) {
       Cutoff cutoff = DecodeAmendments(merged.amendments, UINT64_MAX).value_or(Amendments()).cutoff;
       ledger_.RecordEndedWrites(EndedWrites::Of(key, *winner, *loser, std::move(cutoff)),
-                                std::bind_front(&Replica::WriteRecord, this));
+                                std::bind_front(&Replicator::WriteRecord, this));
     }
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
@@ -724,7 +724,7 @@ void Replica::MergeSiblings(size_t first_key_change) {
 }
 
 // Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
-void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings) {
+void Replicator::CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings) {
   if (!key_changes()->has_events() || siblings.empty()) return;
   for (KeyChange& change : key_changes()->From(first)) {
     if (siblings.contains(change.key))
@@ -737,13 +737,13 @@ void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, Merger:
   }
 }
 
-void Replica::SetFence(uint64_t fence) {
+void Replicator::SetFence(uint64_t fence) {
   writer_.EndEvent();
   node_.SetFence(fence);
   sender_.Renegotiate();
 }
 
-absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
+absl::StatusOr<size_t> Replicator::Undo(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
   if (IsUndoing()) return 0;
   writer_.EndEvent();
@@ -762,7 +762,7 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
 
 // The table keeps each key that the undo has changed until the commit, with its earlier and its present
 // value. So the group reads ahead only once many keys have fitted, which shows that they are small.
-void Replica::ContinueUndo() {
+void Replicator::ContinueUndo() {
   constexpr size_t kPrefetchedKeys = 256;
   const uint64_t read_bytes_end = data_.table()->read_bytes() + options_.undo_group_bytes;
   for (size_t steps = 1; IsUndoing(); ++steps) {
@@ -777,7 +777,7 @@ void Replica::ContinueUndo() {
 }
 
 // An undone resolution opens its conflict again. Only the value that it has written gets a new entry.
-void Replica::UndoKey(UndoLog::Step step) {
+void Replicator::UndoKey(UndoLog::Step step) {
   const std::string& key = step.key;
   const Version* const present =
       ledger_.HasRoomForUndone() && !IsSystemKey(key) ? *data_.table()->Find(key) : nullptr;
@@ -797,7 +797,7 @@ void Replica::UndoKey(UndoLog::Step step) {
   if (undone) ledger_.AddUndone(key, restored, *undone);
 }
 
-void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
+void Replicator::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   LAMPPOST_CHECK(index < peers().size(), "the index names a peer");
   writer_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
@@ -824,7 +824,7 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
 }
 
 // Decides what the refusal of a peer says about this node.
-void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
+void Replicator::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
   const uint64_t newest = answer.version_vector.NewestIncarnation(options_.node_id);
   const Refusal refusal = answer.refusal;
   // Reacts once, however many messages of the old incarnation are rejected.
@@ -851,7 +851,7 @@ void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
 // | was created after `newest`       | none: it is new, and the node waits to be added              |
 // | holds only the node's own writes | it counts as created in an incarnation above `newest`        |
 // | holds writes of other nodes      | removed for good: it may have keys whose tombstones are gone |
-void Replica::OnReportedRemoved(uint64_t newest) {
+void Replicator::OnReportedRemoved(uint64_t newest) {
   if (node_.state().removed || node_.state().birth > newest) return;
   if (!data_.HasOnlyOwnWrites()) return BecomeRemoved();
   if (!node_.IsDecided()) return;
@@ -859,13 +859,13 @@ void Replica::OnReportedRemoved(uint64_t newest) {
   node_.RenewBirth();
 }
 
-void Replica::BecomeRemoved() {
+void Replicator::BecomeRemoved() {
   if (node_.state().removed) return;
   node_.BecomeRemoved();
   sender_.RestartCatchUps();
 }
 
-void Replica::ProcessChangedRecords() {
+void Replicator::ProcessChangedRecords() {
   bool have_members_changed = false;
   for (const std::string& key : data_.table()->TakeChangedSystemKeys()) {
     // The changed version is staged, so this does not read the store.
@@ -884,7 +884,7 @@ void Replica::ProcessChangedRecords() {
   if (have_members_changed) members_.KeepOnePeerOfPair();
 }
 
-void Replica::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {
+void Replicator::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {
   const auto& [node_id, record] = named;
   // A member that rejects the node's old disk reports through its version vector which incarnation the new
   // one must exceed.
@@ -897,7 +897,7 @@ void Replica::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) 
 
 // Detects that a system record has overwritten another one without knowing it, for example a removal. The
 // missing knowledge is then written again.
-void Replica::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
+void Replicator::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
   if (!winner.value || !loser.value) return;
   if (Corrected(key, winner.value->bytes, loser.value->bytes))
     corrections_.emplace_back(key, loser.value->bytes);
@@ -905,7 +905,7 @@ void Replica::ConsiderRecord(const std::string& key, const Version& winner, cons
 
 // Runs in the same group, so that the knowledge cannot be lost with the process. Other messages of the group
 // may have corrected the record already.
-void Replica::CorrectRecords() {
+void Replicator::CorrectRecords() {
   for (const auto& [key, known] : std::exchange(corrections_, {})) {
     const absl::StatusOr<const Version*> present = data_.table()->Find(key);
     if (!present.ok() || *present == nullptr || !(*present)->value) continue;
@@ -928,7 +928,7 @@ void Replica::CorrectRecords() {
 // As soon as the cluster has membership records, writes the missing ones of all known peers, so that nodes
 // that join later learn about every member. Waits while catch-ups are in progress, because they may contain
 // the records.
-void Replica::RecordPeers() {
+void Replicator::RecordPeers() {
   if (IsReceiving() || members_.records().empty() || !node_.IsDecided()) return;
   if (WriteRefusal()) return;
   Proposal missing;
@@ -939,14 +939,14 @@ void Replica::RecordPeers() {
   }
 }
 
-VersionVector Replica::Finished(const VersionVector& version_vector) const {
+VersionVector Replicator::Finished(const VersionVector& version_vector) const {
   return FinishedEntries(version_vector,
                          [this](const std::string& node_id) { return members_.IsRemoved(node_id); });
 }
 
 // Lets stored contexts and sessions omit finished incarnations. A floor record lists only writes that all
 // members have, because the causal context of a write contains the session as the client has sent it.
-void Replica::RaiseFloors() {
+void Replicator::RaiseFloors() {
   if (group_.now_ms < floors_due_ms_) return;
   floors_due_ms_ = group_.now_ms + options_.heartbeat_ms;
   const VersionVector finished = Finished(data_.version_vector());
@@ -964,14 +964,14 @@ void Replica::RaiseFloors() {
   (void)WriteNow(std::move(proposal));  // After an error, sessions stay long until the next attempt.
 }
 
-Horizon Replica::AdvanceHorizon() {
+Horizon Replicator::AdvanceHorizon() {
   return horizon_.Advance({members_.StableAmongAwaited(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
 // In a cluster, a node also acts for the nodes that cannot: removed ones, and full ones, which lack the
 // writes that might extend a value. A node that does not wait for all members acts for all of them, because
 // the others may still be waiting.
-bool Replica::ExpiresFor(const std::string& node_id) const {
+bool Replicator::ExpiresFor(const std::string& node_id) const {
   if (expiry_duty_ != ExpiryDuty::kOwn) return expiry_duty_ == ExpiryDuty::kAll;
   const auto is_full = [&](const Peer& peer) {
     return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
@@ -980,7 +980,7 @@ bool Replica::ExpiresFor(const std::string& node_id) const {
          (members_.IsRemoved(node_id) && members_.IsFirstResponding());
 }
 
-uint64_t Replica::FirstExpiryUnixMs() const {
+uint64_t Replicator::FirstExpiryUnixMs() const {
   uint64_t first_unix_ms = UINT64_MAX;
   for (const auto& [origin, counter] : version_vector()) {
     if (ExpiresFor(origin.node_id))
@@ -994,7 +994,7 @@ uint64_t Replica::FirstExpiryUnixMs() const {
 // Suppose that a primary removes an expired lock, and fails before its replica has the removal. A client then
 // takes the lock at the new primary. A late merge of the removal would give the lock another version, so the
 // removal is undoable.
-void Replica::ExpireDue() {
+void Replicator::ExpireDue() {
   if (!node_.IsDecided() || !node_.CanStore()) return;
   const auto expires_for = [this](const std::string& node_id) { return ExpiresFor(node_id); };
   const auto get_horizon = [this] { return AdvanceHorizon(); };
@@ -1024,7 +1024,7 @@ void Replica::ExpireDue() {
 }
 
 // Like the writes of clients, evictions wait for a follower that is far behind.
-void Replica::LimitData(bool serves) {
+void Replicator::LimitData(bool serves) {
   if (node_.CanStore()) evictor_.CountExpiries();
   if (!options_.eviction.MayEvict()) return;
   if (!serves || !node_.IsDecided() || readiness() != Readiness::kReady || DeletionRefusal())
@@ -1041,15 +1041,15 @@ void Replica::LimitData(bool serves) {
   });
 }
 
-absl::Status Replica::WriteRecord(std::vector<Operation> operations) {
+absl::Status Replicator::WriteRecord(std::vector<Operation> operations) {
   Proposal proposal;
   proposal.operations = std::move(operations);
   return WriteUnchecked(std::move(proposal), RequestTag()).status();
 }
 
 // Writes the system records that this group requires.
-void Replica::WriteRecords() {
-  const auto write = std::bind_front(&Replica::WriteRecord, this);
+void Replicator::WriteRecords() {
+  const auto write = std::bind_front(&Replicator::WriteRecord, this);
   ledger_.RecordLosses(write);
   CorrectRecords();
   ProcessChangedRecords();
@@ -1059,13 +1059,13 @@ void Replica::WriteRecords() {
 }
 
 // The sweep of this group may have dropped lost elements, whose entries need counters.
-void Replica::ReleaseClock() {
+void Replicator::ReleaseClock() {
   ProcessChangedRecords();
-  ledger_.RecordLosses(std::bind_front(&Replica::WriteRecord, this));
+  ledger_.RecordLosses(std::bind_front(&Replicator::WriteRecord, this));
   node_.ReleaseClock();
 }
 
-Output Replica::TakeOutput() {
+Output Replicator::TakeOutput() {
   writer_.EndEvent();
   ProcessChangedRecords();
   if (!node_.IsClockReleased()) WriteRecords();
@@ -1076,7 +1076,7 @@ Output Replica::TakeOutput() {
   CompleteAnswers();
   if (!node_.IsClockReleased()) node_.RenewReservation(group_.output.replies.size());
   collector_.CountExpiries();
-  // Without replicas, the end of the undo log has to commit with the new epoch or fence.
+  // Without a replica, the end of the undo log has to commit with the new epoch or fence.
   data_.WriteTo(&group_.output.batch, /*may_delay_clean_up=*/writer_.logs_undoable());
   if (group_.changes_state) {
     group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
@@ -1090,7 +1090,7 @@ Output Replica::TakeOutput() {
 }
 
 // The answers report the version vector that the batch makes durable.
-void Replica::CompleteAnswers() {
+void Replicator::CompleteAnswers() {
   const DataState& data = data_.state();
   group_.output.answers = receiver_.TakeAnswers();
   for (OutgoingAnswer& outgoing : group_.output.answers) {
@@ -1106,7 +1106,7 @@ void Replica::CompleteAnswers() {
   }
 }
 
-absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
+absl::Status Replicator::Commit(WriteBatch* batch, Storage* storage) {
   if (const absl::Status& status = data_.table()->collections()->status(); !status.ok()) return status;
   if (!batch->empty()) {
     const absl::Status status = storage->Consume(batch, Durability::kInterval);
@@ -1119,14 +1119,14 @@ absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
 }
 
 // While deletions are rejected, the searches pause or can wait.
-uint64_t Replica::NextTimeoutMs() const {
+uint64_t Replicator::NextTimeoutMs() const {
   if (IsUndoing()) return MayContinueUndo() ? 0 : UINT64_MAX;
   if (evictor_.HasWork() && !IsCongested()) return 0;
   const uint64_t send_ms = sender_.NextTimeoutMs();
   return collector_.NextTimeoutMs() < send_ms && !DeletionRefusal() ? collector_.NextTimeoutMs() : send_ms;
 }
 
-bool Replica::IsFilling() const {
+bool Replicator::IsFilling() const {
   if (IsUndoing()) return true;
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
   const bool has_part_of_first_copy = data_.HasPartiallySynced() && !data_.HasCountersOfOthers();
@@ -1135,12 +1135,12 @@ bool Replica::IsFilling() const {
          (data_.IsBehindGcWatermark() && members_.OthersMayKnowMore());
 }
 
-void Replica::AbandonCopy() {
+void Replicator::AbandonCopy() {
   KeepPartOfFirstCopy();
   data_.AbandonCopy();
 }
 
-Readiness Replica::readiness() const {
+Readiness Replicator::readiness() const {
   if (node_.state().removed || node_.IsNonmember() || node_.IsMisplaced()) return Readiness::kNotAMember;
   if (IsFilling()) return Readiness::kFilling;
   const bool may_lack_all = !node_.IsDecided() && data_.state().max_write == 0 && member_count() > 1;
@@ -1148,7 +1148,7 @@ Readiness Replica::readiness() const {
 }
 
 // A node with a new disk is ready while it reaches no peer. Its version vector lacks the member then.
-absl::Status Replica::CheckCanFill(const Identity& member) const {
+absl::Status Replicator::CheckCanFill(const Identity& member) const {
   if (member.cluster != options_.cluster)
     return Precondition(reasons::kClusterMismatch, absl::StrCat("it belongs to cluster ", options_.cluster));
   if (!members_.IsKnown(member.node_id) || members_.IsRemoved(member.node_id) ||
@@ -1158,7 +1158,7 @@ absl::Status Replica::CheckCanFill(const Identity& member) const {
   return CheckReady(readiness());
 }
 
-bool Replica::Converged() const {
+bool Replicator::Converged() const {
   for (const Peer& peer : peers()) {
     if (peer.is_retired()) continue;
     if (!peer.link().IsReplicating() || group_.now_ms - peer.last_answer_ms() > options_.answer_fresh_ms)
@@ -1170,7 +1170,7 @@ bool Replica::Converged() const {
   return node_.IsDecided();
 }
 
-std::optional<VersionVector> Replica::ClusterWriteBound() const {
+std::optional<VersionVector> Replicator::ClusterWriteBound() const {
   if (!node_.IsDecided() || IsFilling()) return std::nullopt;
   VersionVector cluster_write_bound = data_.version_vector();
   cluster_write_bound.Raise(me(), UINT64_MAX);
