@@ -1,5 +1,5 @@
-// The WebAssembly side of the playground: runs the commands of golden scripts on the production replicators, and
-// answers with states and drawings. core.js is the other side.
+// The WebAssembly side of the playground: runs the commands of golden scripts on the production replicators,
+// and answers with states and drawings. core.js is the other side.
 #include <unistd.h>
 
 #include <algorithm>
@@ -58,8 +58,8 @@ class ObservedScript : public kv::testing::Script {
       state["nodes"].push_back({{"id", Id(node)}, {"faults", FaultsJson(node)}, {"mayRead", MayRead(node)}});
       const auto data = cluster().disk(node).Scan(kv::Space::kData, "", "");
       details.push_back(cluster().IsUp(node) ? NodeJson(cluster().replicator(node), cluster().counter(node),
-                                                         data.get(), cluster().WallMs(node))
-                                              : "null");
+                                                        data.get(), cluster().WallMs(node))
+                                             : "null");
     }
     return absl::StrCat("[", Dump(state), ",[", absl::StrJoin(details, ","), "]]");
   }

@@ -18,8 +18,8 @@
 
 namespace lamppost::kv {
 
-// The store as the replicator sees it: ordered spaces of keys and values. The replicator reads directly and hands
-// out its writes as batches, which its driver commits.
+// The store as the replicator sees it: ordered spaces of keys and values. The replicator reads directly and
+// hands out its writes as batches, which its driver commits.
 //
 // Reads are thread-safe.
 

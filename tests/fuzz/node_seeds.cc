@@ -76,8 +76,8 @@ kv::SyncAnswer AnswerOf(const Origin& origin, uint64_t counter) {
   return answer;
 }
 
-// The incarnation that a replicator with the options ReplicatorDriver::WithPeers chooses. It is the same in each
-// run.
+// The incarnation that a replicator with the options ReplicatorDriver::WithPeers chooses. It is the same in
+// each run.
 uint64_t FirstIncarnation() {
   ReplicatorDriver driver(ReplicatorDriver::WithPeers());
   driver.Advance(5000);
@@ -146,8 +146,8 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
                            StepOf(Step::kTime, 0, Bytes({0, 2})) + MessageStep(0, Push(30, {{kA, 12}}, 25)) +
                            AnswerStep(0, AnswerOf(kA, 31));
   seeds->push_back({"replicator_sync", "live", live});
-  seeds->push_back(
-      {"replicator_sync", "map", Meet() + StepOf(Step::kWrite, 0, FrameOf("k")) + MessageStep(0, PushOfAMap())});
+  seeds->push_back({"replicator_sync", "map",
+                    Meet() + StepOf(Step::kWrite, 0, FrameOf("k")) + MessageStep(0, PushOfAMap())});
   kv::SyncMessage end = Push(60, {{kA, 9}}, 30);
   end.progress = 30;
   kv::SyncAnswer gap = AnswerOf(kC, 50);

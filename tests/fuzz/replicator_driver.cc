@@ -34,7 +34,8 @@ ReplicatorDriver::ReplicatorDriver(const kv::ReplicatorOptions& options)
   store_is_sound_ = true;
 }
 
-ReplicatorDriver::ReplicatorDriver(const kv::ReplicatorOptions& options, std::unique_ptr<kv::MemoryStorage> storage)
+ReplicatorDriver::ReplicatorDriver(const kv::ReplicatorOptions& options,
+                                   std::unique_ptr<kv::MemoryStorage> storage)
     : storage_(std::move(storage)) {
   absl::StatusOr<std::unique_ptr<kv::RawNode>> node = kv::RawNode::Open(options, storage_.get());
   status_ = node.status();

@@ -20,11 +20,11 @@ class ReplicatorDriver {
   static kv::ReplicatorOptions Alone();
   static kv::ReplicatorOptions WithPeers();
 
-  // Opens the replicator on an empty store. With peers, it chooses its incarnation once they have answered, or
-  // after a timeout.
+  // Opens the replicator on an empty store. With peers, it chooses its incarnation once they have answered,
+  // or after a timeout.
   explicit ReplicatorDriver(const kv::ReplicatorOptions& options);
-  // Opens the replicator on an existing store. If that fails, replicator() is null and status() contains the error.
-  // The replicator's output is not checked, because the store may contain keys that cannot be sent.
+  // Opens the replicator on an existing store. If that fails, replicator() is null and status() contains the
+  // error. The replicator's output is not checked, because the store may contain keys that cannot be sent.
   ReplicatorDriver(const kv::ReplicatorOptions& options, std::unique_ptr<kv::MemoryStorage> storage);
 
   const absl::Status& status() const { return status_; }

@@ -1,8 +1,8 @@
 // A replicator with hostile or broken peers.
 //
-// An input is a list of steps (replicator_steps.h): messages, answers, writes, link changes and time. A rejected
-// message must change nothing, and the clock must follow its rules. In the end, the records in the store must
-// be consistent, and a restart must succeed.
+// An input is a list of steps (replicator_steps.h): messages, answers, writes, link changes and time. A
+// rejected message must change nothing, and the clock must follow its rules. In the end, the records in the
+// store must be consistent, and a restart must succeed.
 #include <string>
 #include <utility>
 
@@ -21,7 +21,8 @@ constexpr int kStepsMax = 40;
 
 // The state before a step.
 struct Before {
-  explicit Before(const ReplicatorDriver& driver) : state(driver.replicator()->state()), clock(driver.counter()) {}
+  explicit Before(const ReplicatorDriver& driver)
+      : state(driver.replicator()->state()), clock(driver.counter()) {}
 
   const kv::State state;
   const uint64_t clock;

@@ -18,8 +18,8 @@ constexpr kv::Space kSpaces[] = {kv::Space::kMeta,     kv::Space::kData,       k
 constexpr uint8_t kSpaceCount = std::size(kSpaces);
 constexpr uint8_t kRemoval = 0x80;
 
-// Returns these spaces of the store of a replicator with the options ReplicatorDriver::WithPeers. It contains a
-// key, a set, a tombstone, a known member and a request id.
+// Returns these spaces of the store of a replicator with the options ReplicatorDriver::WithPeers. It contains
+// a key, a set, a tombstone, a known member and a request id.
 std::unique_ptr<kv::MemoryStorage> SoundStore();
 
 }  // namespace lamppost::fuzz

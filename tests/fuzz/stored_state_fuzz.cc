@@ -1,5 +1,5 @@
-// A store with damaged or foreign records. A replicator must return a Status or continue to work, but never end
-// the process.
+// A store with damaged or foreign records. A replicator must return a Status or continue to work, but never
+// end the process.
 //
 // An input is a list of changes to a small intact store: a byte for the space and whether the key is removed,
 // the key, and the value unless the key is removed.

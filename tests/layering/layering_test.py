@@ -79,7 +79,7 @@ class LayeringTest(unittest.TestCase):
         # Proves that the checker has read the sources.
         self.assertIn("services/clock/clock.cc", checker._seen)
         self.assertIn("services/common/error.cc", checker._seen)
-        self.assertIn("services/kv/core/replication/replica.cc", checker._seen)
+        self.assertIn("services/kv/core/replication/replicator.cc", checker._seen)
         self.assertIn("services/storage/storage.h", checker._seen)
 
     def test_the_clean_example_is_clean(self):

@@ -430,9 +430,9 @@ void Node::ChangeMembers(NodeIndex other, Change change) {
   WhenRunning(Thread::kLinks, [this, other, change] {
     Enqueue([this, other, change] {
       const std::string id = NodeId(other);
-      absl::StatusOr<kv::Proposal> proposal = change == Change::kAdd
-                                                  ? replicator_->members().PlanAddition(id, id)
-                                                  : replicator_->members().PlanRemoval(id, kv::Removal::kForced);
+      absl::StatusOr<kv::Proposal> proposal =
+          change == Change::kAdd ? replicator_->members().PlanAddition(id, id)
+                                 : replicator_->members().PlanRemoval(id, kv::Removal::kForced);
       if (!proposal.ok() || proposal->operations.empty()) return;
       proposal->id = next_proposal_++;
       Request request;

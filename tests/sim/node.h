@@ -305,7 +305,7 @@ class Node : public Endpoint {
   // The state of the process.
   std::unique_ptr<kv::RawNode> node_;
   const kv::Replicator* replicator_ = nullptr;  // Its view.
-  std::vector<uint64_t> ended_flushes_;   // Not reported to the pipeline yet.
+  std::vector<uint64_t> ended_flushes_;         // Not reported to the pipeline yet.
   bool is_flush_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;
   std::optional<View> view_;

@@ -166,8 +166,8 @@ class Driver {
   // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
   // for Replicator::StartDelayMs first.
   absl::Status Start();
-  // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replicator's clock.
-  // Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
+  // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replicator's
+  // clock. Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
   void Stop();
 
   // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: the size of keys
@@ -198,7 +198,8 @@ class Driver {
   // As Post, for the tasks of client calls: returns RESOURCE_EXHAUSTED (OVERLOADED) if too many tasks wait,
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
-  // As PostCall, for a task that only looks at the replicator. It does not wait for the end of a long command.
+  // As PostCall, for a task that only looks at the replicator. It does not wait for the end of a long
+  // command.
   absl::Status PostQuery(Query query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replicator's state exactly. Drops it after Stop.

@@ -205,7 +205,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& repli
   }
   response->set_filling(replicator.IsFilling());
   response->set_clock_kind(replicator.options().clock == ClockKind::kHybrid ? v1::CLOCK_KIND_HYBRID
-                                                                         : v1::CLOCK_KIND_LOGICAL);
+                                                                            : v1::CLOCK_KIND_LOGICAL);
   response->set_removed(replicator.local_state().removed);
   response->set_ledger_entries(replicator.ledger().size());
   response->set_ledger_open(replicator.ledger().open());
@@ -270,7 +270,8 @@ LedgerLimits LedgerLimitsFor(uint64_t memory_bytes_max, uint64_t disk_bytes) {
   return limits;
 }
 
-ReplicatorOptions MakeReplicatorOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
+ReplicatorOptions MakeReplicatorOptions(const Settings& settings, const RocksDbStorage& storage,
+                                        uint64_t boot_id) {
   ReplicatorOptions options;
   options.node_id = settings.node_id;
   options.cluster = settings.cluster;
@@ -893,7 +894,8 @@ bool Node::IsQuiet(uint64_t ms) const {
   const bool is_settled = driver_->state() == NodeState::kServing && replicator_->Converged() &&
                           replicator_->Stable() >= replicator_->data_state().max_write;
   const bool has_events = had_events_ || raw_node_->clock()->now() != polled_counter_;
-  if (!is_settled || has_events || !replicator_->held_replies().empty() || traces_->HasCallers()) return false;
+  if (!is_settled || has_events || !replicator_->held_replies().empty() || traces_->HasCallers())
+    return false;
   // A copy of a member repeats its greeting. To tell it from the member, this node needs recent answers of
   // the member, and so frequent heartbeats.
   if (MonotonicMs() - last_refusal_ms_ < 2 * replicator_->options().refused_retry_ms) return false;

@@ -1,4 +1,5 @@
-// A complete node: storage, replicator, driver, links and gRPC server, started in order and stopped in reverse.
+// A complete node: storage, replicator, driver, links and gRPC server, started in order and stopped in
+// reverse.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 
@@ -83,8 +84,8 @@ struct Delivery {
 
 class Node : private Outbox {
  public:
-  // Opens the storage and the replicator, and starts to serve. Errors as for RocksDbStorage::Open, Replicator::Open
-  // and Server::Start.
+  // Opens the storage and the replicator, and starts to serve. Errors as for RocksDbStorage::Open,
+  // Replicator::Open and Server::Start.
   static absl::StatusOr<std::unique_ptr<Node>> Start(const Settings& settings, NodeEnvironment environment);
 
   ~Node() override;
@@ -170,9 +171,9 @@ class Node : private Outbox {
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<RawNode> raw_node_;
-  const Replicator* replicator_ = nullptr;      // These two are views of raw_node_.
-  const Failover* failover_ = nullptr;    // Null unless Settings::failover is set.
-  std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
+  const Replicator* replicator_ = nullptr;  // These two are views of raw_node_.
+  const Failover* failover_ = nullptr;      // Null unless Settings::failover is set.
+  std::unique_ptr<FaultyOutbox> faults_;    // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> kv_service_;

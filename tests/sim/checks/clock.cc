@@ -102,7 +102,8 @@ void UniqueTimestamps::OnReceived(NodeIndex, const Packet& packet, uint64_t) {
   counters.issued = std::max(counters.issued, counter);
   // The sender may have restarted since.
   const Node& sender = facts().node(packet.from);
-  if (sender.IsUp() && sender.replicator().options().boot_id != std::get<kv::SyncMessage>(packet.body).boot_id)
+  if (sender.IsUp() &&
+      sender.replicator().options().boot_id != std::get<kv::SyncMessage>(packet.body).boot_id)
     counters.before = std::max(counters.before, counter);
 }
 

@@ -16,7 +16,8 @@ void ContentsAreEqual::OnEnd() {
     if (const std::string what = kv::testing::Audit(disk); !what.empty()) {
       Violated(absl::StrCat("the store of node ", NodeId(node), ": ", what));
     }
-    if (facts().node(node).replicator().state().hash.Total() != facts().node(0).replicator().state().hash.Total()) {
+    if (facts().node(node).replicator().state().hash.Total() !=
+        facts().node(0).replicator().state().hash.Total()) {
       Violated(absl::StrCat("nodes A and ", NodeId(node), " have different content hashes"));
     }
     const auto contents = kv::testing::Dump(disk, Tombstones::kLeftOut);

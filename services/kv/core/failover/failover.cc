@@ -70,8 +70,9 @@ Failover::Failover(const FailoverOptions& options, Replicator* replicator, Epoch
   if (!was_alone && replicator->member_count() > 1) lease_given_ms_ = 0;
 }
 
-absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options, Replicator* replicator,
-                                                         const StoreReader& store, std::string witness_url) {
+absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options,
+                                                         Replicator* replicator, const StoreReader& store,
+                                                         std::string witness_url) {
   absl::StatusOr<EpochRecord> record = ReadEpochRecord(store);
   if (!record.ok()) return record.status();
   std::unique_ptr<Failover> failover(new Failover(options, replicator, *std::move(record)));
@@ -153,8 +154,8 @@ absl::Status Failover::Force() {
   }
   const bool is_receiving = is_peer_live && replicator_->members().CanCompletePartiallySynced();
   const auto is_answering = [this](const Peer& peer) { return replicator_->members().IsAnswering(peer); };
-  abandons_copy_ = replicator_->readiness() == Readiness::kFilling && !replicator_->IsUndoing() && !is_peer_live &&
-                   absl::c_none_of(replicator_->peers(), is_answering);
+  abandons_copy_ = replicator_->readiness() == Readiness::kFilling && !replicator_->IsUndoing() &&
+                   !is_peer_live && absl::c_none_of(replicator_->peers(), is_answering);
   const absl::Status status = abandons_copy_
                                   ? absl::OkStatus()
                                   : CheckReady(is_receiving ? Readiness::kFilling : replicator_->readiness());
@@ -583,7 +584,8 @@ Failover::Aim Failover::ChooseAim() const {
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
   if (detector_.WasDeaf() || record_.loss != Loss::kNone) return Aim::kWatch;
-  if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy()) return Aim::kWatch;
+  if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
+    return Aim::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
   if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())
     return Aim::kWatch;
@@ -634,7 +636,8 @@ bool Failover::DoesTimerGrantClaim() const {
   if (primary() != nullptr || record_.is_forced || replicator_->member_count() == 1) return true;
   if (AwaitsFirstSync()) return false;
   const Contact* const peer = detector_.peer();
-  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replicator_->me()))) return false;
+  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replicator_->me())))
+    return false;
   if (state_.is_in_sync) return true;
   const auto has_waited_since = [this](uint64_t since_ms) {
     since_ms = std::max({since_ms, leaderless_since_ms_, detector_.able_since_ms()});

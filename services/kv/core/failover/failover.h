@@ -42,10 +42,10 @@ namespace lamppost::kv {
 
 class Failover {
  public:
-  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged. The
-  // replicator must outlive the result. witness_url: empty without a witness.
-  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options, Replicator* replicator,
-                                                        const StoreReader& store,
+  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged.
+  // The replicator must outlive the result. witness_url: empty without a witness.
+  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options,
+                                                        Replicator* replicator, const StoreReader& store,
                                                         std::string witness_url = "");
 
   // Inputs, within a group. They take effect with its Step.

@@ -115,9 +115,9 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
   const bool are_both_lost = situation.loss == Loss::kBothStores;
   const bool seems_survivor = are_both_lost ? self < peer : !situation.state.is_store_new;
   const bool is_survivor =
-      !index ||
-      (detector_.latest().boot_id == 0 ? seems_survivor
-                                       : IsNodeToForce(replicator_.me(), situation.state, detector_.latest()));
+      !index || (detector_.latest().boot_id == 0
+                     ? seems_survivor
+                     : IsNodeToForce(replicator_.me(), situation.state, detector_.latest()));
   const std::string& survivor = is_survivor ? self : peer;
   const std::string& lost = is_survivor ? peer : self;
   std::string description;

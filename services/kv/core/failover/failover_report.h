@@ -40,7 +40,8 @@ class FailoverReport {
   };
 
   // All arguments must outlive this object.
-  FailoverReport(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector);
+  FailoverReport(const FailoverOptions* options, const Replicator* replicator,
+                 const FailureDetector* detector);
 
   // Adds a line to the log, and makes it the detail of the status.
   void Say(std::string line, Severity severity = Severity::kNote);

@@ -32,8 +32,9 @@ class FailoverTest : public ::testing::Test {
 
   // Starts A's state machine from what it has stored.
   void Open() {
-    cluster_.Run(kA,
-                 [this](Replicator* replicator) { a_ = Failover::Open({}, replicator, cluster_.disk(kA)).value(); });
+    cluster_.Run(kA, [this](Replicator* replicator) {
+      a_ = Failover::Open({}, replicator, cluster_.disk(kA)).value();
+    });
   }
 
   void Replicate(uint64_t duration_ms) {

@@ -32,7 +32,8 @@ bool LagMeter::IsClose(uint64_t now_ms) const {
   return std::max(previous_round_ms_, RoundMs(now_ms)) < kCloseRoundMs;
 }
 
-InSyncSet::InSyncSet(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector)
+InSyncSet::InSyncSet(const FailoverOptions* options, const Replicator* replicator,
+                     const FailureDetector* detector)
     : options_(*options),
       replicator_(*replicator),
       detector_(*detector),

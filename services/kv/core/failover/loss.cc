@@ -29,7 +29,9 @@ bool HasOrphanedParts(const LossEvidence& evidence) {
 // Whether the node's latest news is that an earlier store of the peer has served without it.
 bool WasDropped(const LossEvidence& evidence) {
   const Epoch& epoch = evidence.state.epoch;
-  const auto is_self = [&](const Origin& node) { return node.node_id == evidence.replicator.options().node_id; };
+  const auto is_self = [&](const Origin& node) {
+    return node.node_id == evidence.replicator.options().node_id;
+  };
   return epoch.number > 0 && epoch.primary != evidence.detector.latest().sender &&
          absl::c_none_of(epoch.in_sync, is_self);
 }

@@ -27,8 +27,8 @@ std::string NodeIdOf(const std::string& store) {
 
 }  // namespace
 
-Witness::Witness(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector,
-                 WitnessState own, bool is_forced)
+Witness::Witness(const FailoverOptions* options, const Replicator* replicator,
+                 const FailureDetector* detector, WitnessState own, bool is_forced)
     : options_(*options),
       replicator_(*replicator),
       detector_(*detector),

@@ -26,7 +26,8 @@ class WitnessTest : public testing::ReplicatorTest {
   static constexpr char kStoreOfB[] = "B/00000000000000b1";
   static constexpr uint64_t kIncarnation = 7;
 
-  explicit WitnessTest(Durability durability = Durability::kSync) : ReplicatorTest({.durability = durability}) {
+  explicit WitnessTest(Durability durability = Durability::kSync)
+      : ReplicatorTest({.durability = durability}) {
     Restart();
   }
 
@@ -356,7 +357,8 @@ TEST_F(WitnessTest, PairRegistersItsAddressesBeforeItIsProtected) {
   Pass(200, ReplicaB());
   const std::optional<WitnessCall> write = TakeWrite();
   ASSERT_TRUE(write && write->registers);
-  EXPECT_EQ(write->addresses, (std::vector<std::string>{"a:8000", cluster_.replicator(0).peers()[0].address()}));
+  EXPECT_EQ(write->addresses,
+            (std::vector<std::string>{"a:8000", cluster_.replicator(0).peers()[0].address()}));
   Accept(write, ReplicaB());
   EXPECT_NE(Problem(), "");
   is_registered_ = true;

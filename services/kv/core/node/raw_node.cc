@@ -319,7 +319,8 @@ uint64_t RawNode::NextTimeoutMs() const {
   const uint64_t failover_ms =
       failover_ == nullptr || HasDiskStalled() ? UINT64_MAX : failover_->NextTimeoutMs();
   const uint64_t read_only_ms = read_only_.empty() ? UINT64_MAX : read_only_share_.WaitMs(host_.now_us());
-  return std::min({replicator_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
+  return std::min(
+      {replicator_->NextTimeoutMs(), failover_ms, read_only_ms, pipeline_.NextTimeoutMs(NowMs())});
 }
 
 bool RawNode::ShouldGatherWrites(size_t unanswered) const {

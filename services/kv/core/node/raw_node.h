@@ -1,6 +1,6 @@
-// A whole node without its threads, sockets and clocks. It owns the replicator, the fail-over and the pipeline
-// of commits, and decides everything: when a write runs, when output may leave, what a short disk refuses,
-// and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
+// A whole node without its threads, sockets and clocks. It owns the replicator, the fail-over and the
+// pipeline of commits, and decides everything: when a write runs, when output may leave, what a short disk
+// refuses, and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
 //
 // Its *host* only moves bytes and time. It changes the node through named inputs, and sees the parts as
 // read-only views. The server's Driver, the simulator, the golden cluster and the fuzzer are hosts. Each runs
@@ -159,7 +159,8 @@ class RawNode {
   void Receive(LinkId link, const SyncMessage& message);
   void NoteFrame(uint64_t frame) { replicator_->NoteFrame(frame); }
   void InboundDown(LinkId link) { replicator_->InboundDown(link); }
-  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the commands.
+  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the
+  // commands.
   absl::StatusOr<bool> Rescue(RescuePart part);
   void Prefetch(absl::Span<const absl::string_view> keys) { replicator_->Prefetch(keys); }
   void ReserveClock(uint64_t counter) { replicator_->ReserveClock(counter); }

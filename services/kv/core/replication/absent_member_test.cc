@@ -91,7 +91,9 @@ class AbsentMemberTest : public testing::ReplicatorTest {
     ASSERT_TRUE(condition());
   }
 
-  bool HasGivenUp(testing::NodeIndex node) const { return cluster_.replicator(node).peers()[0].is_given_up(); }
+  bool HasGivenUp(testing::NodeIndex node) const {
+    return cluster_.replicator(node).peers()[0].is_given_up();
+  }
   uint64_t TombstonesAt(testing::NodeIndex node) const {
     return cluster_.replicator(node).data_state().tombstones;
   }
@@ -226,7 +228,8 @@ TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten)
   SetDiskShort(kA);
   Delete(kA, "job");
   Pass(kGiveUpMs);
-  cluster_.Run(kB, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u); });
+  cluster_.Run(kB,
+               [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u); });
   EXPECT_EQ(Rejoin(), Values());
   EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
 }

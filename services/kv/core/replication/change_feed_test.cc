@@ -30,8 +30,8 @@ KeyedVersion Write(const std::string& key, uint64_t counter, const Origin& origi
   return write;
 }
 
-// A replicator from the perspective of a change feed. Its store may contain writes that its version vector does
-// not cover yet.
+// A replicator from the perspective of a change feed. Its store may contain writes that its version vector
+// does not cover yet.
 class WatchedReplicator {
  public:
   explicit WatchedReplicator(uint64_t log_bytes_max = testing::kLargeLogBytes) : store_(log_bytes_max) {}
@@ -64,7 +64,8 @@ class WatchedReplicator {
 
 // Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
 std::string Round(ChangeFeed* feed, const WatchedReplicator& replicator) {
-  const absl::Status begun = feed->Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark);
+  const absl::Status begun =
+      feed->Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark);
   if (!begun.ok()) return ErrorReason(begun);
   std::string text;
   while (feed->IsInRound()) {
@@ -253,9 +254,9 @@ TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
   EXPECT_FALSE(feed.IsInRound());
 }
 
-// Delivers the writes of three origins to several replicators in random order. A replicator's version vector only
-// covers writes that have arrived without a gap. One watcher moves from replicator to replicator, even in the
-// middle of a round.
+// Delivers the writes of three origins to several replicators in random order. A replicator's version vector
+// only covers writes that have arrived without a gap. One watcher moves from replicator to replicator, even
+// in the middle of a round.
 class MovingWatcher {
  public:
   explicit MovingWatcher(uint64_t seed) : random_(seed) {}
@@ -359,7 +360,7 @@ class MovingWatcher {
 
   std::mt19937_64 random_;
   WatchedReplicator replicas_[kReplicas] = {WatchedReplicator(), WatchedReplicator(/*log_bytes_max=*/3000),
-                                         WatchedReplicator(/*log_bytes_max=*/0)};
+                                            WatchedReplicator(/*log_bytes_max=*/0)};
   std::vector<KeyedVersion> pending_[kReplicas];
   std::map<std::string, uint64_t> counters_;
   size_t at_ = 0;

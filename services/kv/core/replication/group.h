@@ -1,4 +1,5 @@
-// The group of inputs that a replicator is processing. All parts of the replicator share its time and its output.
+// The group of inputs that a replicator is processing. All parts of the replicator share its time and its
+// output.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 
@@ -49,7 +50,8 @@ struct Output {
   absl::Status damage;
 };
 
-// The present group. The parts of the replicator read the time and add to the output, but none reads the output.
+// The present group. The parts of the replicator read the time and add to the output, but none reads the
+// output.
 struct Group {
   uint64_t now_ms = 0;   // Never falls.
   uint64_t unix_ms = 0;  // The wall clock, which may jump.

@@ -1,5 +1,5 @@
-// Replies to writes that asked for several copies (`replicas`). Each one waits until enough members have the write on
-// stable storage, or until its time is up.
+// Replies to writes that asked for several copies (`replicas`). Each one waits until enough members have the
+// write on stable storage, or until its time is up.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_HELD_REPLIES_H_

@@ -36,8 +36,8 @@ absl::Status OutcomeUnknown(absl::string_view why) {
       absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
-// Whether a replicator can have written this state. Each batch reserves the counters of its group, so no counter
-// in the state can exceed the limit.
+// Whether a replicator can have written this state. Each batch reserves the counters of its group, so no
+// counter in the state can exceed the limit.
 bool IsPossible(const State& state) {
   const uint64_t greatest =
       std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.received.Max(), state.max_write});
@@ -379,7 +379,8 @@ absl::StatusOr<WriteResult> Replicator::WriteNow(Proposal&& proposal) {
 }
 
 // The table keeps no value, so an Expire reads its key again. The caller of this attempt may see that value.
-std::optional<absl::StatusOr<WriteResult>> Replicator::Replay(const RequestTag& tag, const Proposal& proposal) {
+std::optional<absl::StatusOr<WriteResult>> Replicator::Replay(const RequestTag& tag,
+                                                              const Proposal& proposal) {
   std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
   if (!replayed || !replayed->ok()) return replayed;
   WriteResult& result = **replayed;

@@ -89,8 +89,8 @@ class Replicator {
   void Begin(uint64_t now_ms, uint64_t unix_us);
 
   // Applies a client's write. The reply is in the next output. If the write
-  // asks for several copies (`replicas`), the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
-  // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
+  // asks for several copies (`replicas`), the reply comes when they have it or when its time is up
+  // (DEADLINE_EXCEEDED, REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
   // Proposal::may_have_run_elsewhere. A marked retry at a pair and a pipelined write store their request id
   // even without an effect, or else get the refusal that prevents it. REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
@@ -138,8 +138,8 @@ class Replicator {
     node_.RefuseWrites(std::move(why), exempt);
   }
 
-  // Sets the room on the disk. The replicator rejects large writes and messages that may need more. spare_bytes:
-  // the part that the store does not need for itself. It limits the pace of undoable removals.
+  // Sets the room on the disk. The replicator rejects large writes and messages that may need more.
+  // spare_bytes: the part that the store does not need for itself. It limits the pace of undoable removals.
   void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) { node_.SetFreeDiskBytes(bytes, spare_bytes); }
   // While the disk is short, the node gives up absent members, if it has the authority.
   void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
@@ -149,8 +149,8 @@ class Replicator {
   void LimitData(bool serves);
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
-  // former primary. The fence 0, with which a replicator opens, matches all others. Set the stored fence before
-  // the first group.
+  // former primary. The fence 0, with which a replicator opens, matches all others. Set the stored fence
+  // before the first group.
   void SetFence(uint64_t fence);
   // A replicator opens with Authority::kShared. A change takes effect with the next group.
   void SetAuthority(Authority authority) { authority_ = authority; }

@@ -18,7 +18,9 @@ TEST_F(ReplicatorTest, RejectsABatchThatRenewsTooManyBytes) {
   Proposal renewal;
   for (const char* key : {"a", "b", "c"}) {
     const Value value{Value::Kind::kText, std::string(size_t{3} << 20, 'v')};
-    cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose({1, {{key, action::Put{value}}}, ""}); });
+    cluster_.Run(0, [&](Replicator* replicator) {
+      replicator->Propose({1, {{key, action::Put{value}}}, ""});
+    });
     renewal.operations.emplace_back(key, action::Expire{{Expiry::After(1000)}});
   }
   cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(renewal); });

@@ -24,7 +24,8 @@ class FollowerTest : public ::testing::Test {
     for (const auto node : {kA, kB, kC}) EXPECT_TRUE(cluster_.Start(node).ok());
     Replicate();
     SetStateOfB(FollowerState::kInSync);
-    cluster_.Run(kB, [&](Replicator* replicator) { replicator->RequireWholeEvents(cluster_.replicator(kA).me()); });
+    cluster_.Run(
+        kB, [&](Replicator* replicator) { replicator->RequireWholeEvents(cluster_.replicator(kA).me()); });
     cluster_.Pause(kC);
   }
 

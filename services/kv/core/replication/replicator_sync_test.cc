@@ -142,7 +142,8 @@ TEST_F(InterruptedFullSyncTest, ResumesWhereItStopped) {
   Settle();
   Write({{"deleted", action::Delete()}});
   Settle();
-  ASSERT_FALSE(cluster_.replicator(0).state().gc_watermark.empty()) << "without it, B gets an ordinary catch-up";
+  ASSERT_FALSE(cluster_.replicator(0).state().gc_watermark.empty())
+      << "without it, B gets an ordinary catch-up";
   cluster_.Crash(1, testing::Notice::kAtOnce);
   cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
   ASSERT_TRUE(cluster_.Start(1).ok());

@@ -149,8 +149,8 @@ TEST_F(ReplicatorAcksTest, KeepsTheWriteAndReportsItsReplicasAtTheDeadline) {
   EXPECT_EQ(ErrorMetadata(status)["have"], "2");
   EXPECT_EQ(ErrorMetadata(status)["wanted"], "3");
   const Origin me = cluster_.replicator(0).me();
-  EXPECT_EQ(ErrorMetadata(status)["version"],
-            std::to_string(cluster_.replicator(0).state().max_write) + "/A/" + std::to_string(me.incarnation));
+  EXPECT_EQ(ErrorMetadata(status)["version"], std::to_string(cluster_.replicator(0).state().max_write) +
+                                                  "/A/" + std::to_string(me.incarnation));
   EXPECT_EQ(cluster_.replicator(0).state().keys, 1u);
 }
 
@@ -211,8 +211,8 @@ TEST_F(ReplicatorAcksTest, LimitsTheWritesThatWaitWhileTheNodeStarts) {
   EXPECT_TRUE(replies_.by_id.at(limit).ok());
 }
 
-// These replicators flush after each group, but they answer a message before they know that its group has been
-// flushed.
+// These replicators flush after each group, but they answer a message before they know that its group has
+// been flushed.
 TEST_F(ReplicatorAcksFlushTest, CountsOnlyReplicasThatHaveFlushedTheWrite) {
   Propose(0, Put(1, "x", 2));
   Deliver();
@@ -606,7 +606,8 @@ TEST_F(ReplicatorTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
     cluster_.Receive(packet.to, {packet});
   }
   cluster_.Advance(250);
-  cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
+  cluster_.Run(
+      0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
   EXPECT_GT(cluster_.replicator(0).NextTimeoutMs(), 0u);
   cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
   EXPECT_EQ(cluster_.replicator(0).NextTimeoutMs(), 0u) << "the next group continues";

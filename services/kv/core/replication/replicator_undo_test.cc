@@ -520,7 +520,8 @@ class LargeUndoTest : public UndoTest {
     for (const auto& [key, text] : kept_) Write(kA, key, action::Delete());
     Put(kA, "new", "lost");
     cluster_.Run(kA, [&](Replicator* replicator) {
-      EXPECT_EQ(replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me())).value_or(0), 6u);
+      EXPECT_EQ(replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me())).value_or(0),
+                6u);
       replicator->SetFence(2);
       replicator->Confirm(UINT64_MAX);
     });

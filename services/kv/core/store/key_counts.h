@@ -75,8 +75,8 @@ class KeyCounts {
 
   // Makes the counts true for this time. Returns false if it has stopped after visits_max entries. Then, or
   // after an error of the store, the counts include some expired values. REQUIRES: they describe this store.
-  // on_passed: for the replicator, which must then move the entries of extended values. Without it, the counts
-  // are only for reading afterwards, and live_bytes is not exact.
+  // on_passed: for the replicator, which must then move the entries of extended values. Without it, the
+  // counts are only for reading afterwards, and live_bytes is not exact.
   absl::StatusOr<bool> MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
                               const OnPassed& on_passed = {});
   // Whether the value's entry in the index is before the position.

@@ -45,11 +45,11 @@ struct Proposal {
   VersionVector session;                    // The client's session. The write is ordered after it.
   // If set, `operations` is ignored. The replicator derives the operations from the conflict ledger.
   std::optional<ResolutionRequest> resolution_request = {};
-  // If set, the replicator calls it at most once, when it is this proposal's turn, and replaces `operations` by
-  // the result of Transaction::TakeOperations. No other write comes in between.
+  // If set, the replicator calls it at most once, when it is this proposal's turn, and replaces `operations`
+  // by the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
-  // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replicator::Undo.
-  // Consecutive such proposals of a group may share one event.
+  // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see
+  // Replicator::Undo. Consecutive such proposals of a group may share one event.
   bool is_undoable = false;
   // Its client learns the version, and may use it in a condition. So the write shares no event.
   bool shows_version = false;
@@ -58,8 +58,8 @@ struct Proposal {
   std::shared_ptr<Pipeline> pipeline = nullptr;  // Null: its client waits for the answer.
   bool is_rescued = false;                       // A rescue makes it, and no client.
 
-  // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the replicator
-  // knows the id, it then runs the write only if MayRunTwice.
+  // RawNode sets it for a retry whose request id only the other node of a pair may know. Unless the
+  // replicator knows the id, it then runs the write only if MayRunTwice.
   bool may_have_run_elsewhere = false;
   bool has_all_writes = false;  // RawNode sets it for `transact`; see Failover::HasAllWrites.
   uint64_t counter = 0;         // Of the event, if its transaction has already needed it.

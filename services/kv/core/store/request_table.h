@@ -1,7 +1,7 @@
 // Recent request ids with their results, so that each id has one answer, and its write is applied once.
 //
-// A write without an effect has a record only if a further attempt could do harm; see Replicator::WriteNow. No
-// record holds a key or a value.
+// A write without an effect has a record only if a further attempt could do harm; see Replicator::WriteNow.
+// No record holds a key or a value.
 //
 // Bounded: beyond `entries_max`, an old id is dropped, and a later retry of it counts as a new write. The
 // node's own writes and those of its peers can each claim half of the table. So the catch-up after a crash

@@ -228,7 +228,8 @@ TEST_F(TransactionTest, AKeyThatIsUsedAgainTakesNoFurtherMemory) {
 }
 
 TEST_F(TransactionTest, ReadsWhileWritesAreRefused) {
-  cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("full")); });
+  cluster_.Run(
+      0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("full")); });
   Transact(0, {[](Transaction* t) { t->Find("a"); }});
   EXPECT_TRUE(recorder_.last_reply.ok());
   Transact(0, {[](Transaction* t) { t->Delete("a"); }});

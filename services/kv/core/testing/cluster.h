@@ -192,8 +192,8 @@ class Cluster {
   struct Node {
     NodeSpec spec;
     std::unique_ptr<MemoryStorage> disk;
-    std::unique_ptr<RawNode> raw;  // Null: down. Destroyed before the disk.
-    Replicator* replicator = nullptr;    // Its part.
+    std::unique_ptr<RawNode> raw;      // Null: down. Destroyed before the disk.
+    Replicator* replicator = nullptr;  // Its part.
     ClockKind clock = ClockKind::kLogical;
     EvictionOptions eviction = {};
     int64_t wall_offset_ms = 0;

@@ -9,8 +9,8 @@
 
 namespace lamppost::kv::testing {
 
-// Returns the changes that remove the key's version, which must exist. Commit them while no replicator has the
-// store open.
+// Returns the changes that remove the key's version, which must exist. Commit them while no replicator has
+// the store open.
 WriteBatch LoseVersion(const StoreReader& store, const std::string& key);
 
 }  // namespace lamppost::kv::testing

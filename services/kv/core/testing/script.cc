@@ -456,7 +456,8 @@ void Script::Propose(NodeIndex node, Proposal proposal, CrashPoint crash) {
 }
 
 bool Script::MayRead(NodeIndex node) {
-  return cluster().IsUp(node) && (!session_ || MayServe(cluster().replicator(node).version_vector(), *session_));
+  return cluster().IsUp(node) &&
+         (!session_ || MayServe(cluster().replicator(node).version_vector(), *session_));
 }
 
 bool Script::Members(const Words& words) {

@@ -212,10 +212,10 @@ std::string DescribeNode(const Cluster& cluster, NodeIndex node) {
   if (!cluster.IsUp(node)) return absl::StrCat(address, " is down");
   const Replicator& replicator = cluster.replicator(node);
   const State& state = replicator.state();
-  std::string text =
-      absl::StrCat(address, " ", replicator.IsIncarnationDecided() ? ToString(replicator.me()) : "undecided",
-                   " has ", Braced(replicator.version_vector()), ", ", state.keys, " keys, ", state.tombstones,
-                   " tombstones, stable ", replicator.Stable(), replicator.Converged() ? ", converged" : "");
+  std::string text = absl::StrCat(
+      address, " ", replicator.IsIncarnationDecided() ? ToString(replicator.me()) : "undecided", " has ",
+      Braced(replicator.version_vector()), ", ", state.keys, " keys, ", state.tombstones,
+      " tombstones, stable ", replicator.Stable(), replicator.Converged() ? ", converged" : "");
   if (state.removed) absl::StrAppend(&text, ", removed");
   if (!state.gc_watermark.empty()) absl::StrAppend(&text, ", collected up to ", Braced(state.gc_watermark));
   if (replicator.IsFilling()) {

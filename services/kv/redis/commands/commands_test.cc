@@ -1,5 +1,5 @@
-// Runs commands in the transactions of a replicator, without a thread or a socket. Replies are written in RESP2,
-// with a space in place of each line end.
+// Runs commands in the transactions of a replicator, without a thread or a socket. Replies are written in
+// RESP2, with a space in place of each line end.
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,5 @@
-// For tests: a replicator, its driver and its Redis port with their real threads, but without sockets or gRPC.
+// For tests: a replicator, its driver and its Redis port with their real threads, but without sockets or
+// gRPC.
 //
 // The calling thread takes the place of the server's thread. Only the shortest timers fire, at the next Turn.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_TESTING_TEST_NODE_H_

@@ -75,9 +75,9 @@ absl::Status CheckLink(const RawNode& node, const std::string& to) {
   if (to == replicator.me().node_id) {
     return InvalidInput(reasons::kLinkToSelf, absl::StrCat("node ", to, " has no link to itself"));
   }
-  const bool is_peer = std::any_of(replicator.peers().begin(), replicator.peers().end(), [&](const Peer& peer) {
-    return !peer.is_retired() && !to.empty() && peer.node_id() == to;
-  });
+  const bool is_peer = std::any_of(
+      replicator.peers().begin(), replicator.peers().end(),
+      [&](const Peer& peer) { return !peer.is_retired() && !to.empty() && peer.node_id() == to; });
   if (is_peer) return absl::OkStatus();
   if (to == FaultyOutbox::kWitness) {
     if (node.failover() != nullptr && !node.failover()->state().witness.url.empty()) return absl::OkStatus();

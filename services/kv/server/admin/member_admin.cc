@@ -50,8 +50,8 @@ class RecordWaiter : public WriteWaiter {
   std::unique_ptr<Call> call_;
 };
 
-// Writes a proposal that the replicator has accepted, and answers the call. Answers it at once if the proposal
-// has no operations. Driver thread only.
+// Writes a proposal that the replicator has accepted, and answers the call. Answers it at once if the
+// proposal has no operations. Driver thread only.
 template <typename Call>
 void Write(Driver* driver, absl::StatusOr<Proposal> proposal, std::unique_ptr<Call> call) {
   if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
@@ -195,8 +195,9 @@ void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_uni
                  v1::ListMembersResponse* response) {
   v1::Member* self = response->add_members();
   self->set_node_id(replicator.me().node_id);
-  self->set_state(replicator.local_state().removed ? v1::MEMBER_STATE_REMOVED
-                                                : StateOf(replicator.members().RecordOf(replicator.me().node_id)));
+  self->set_state(replicator.local_state().removed
+                      ? v1::MEMBER_STATE_REMOVED
+                      : StateOf(replicator.members().RecordOf(replicator.me().node_id)));
   self->set_self(true);
   for (const Peer& peer : replicator.peers()) {
     if (peer.is_retired()) continue;

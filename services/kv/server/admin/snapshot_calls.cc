@@ -54,7 +54,8 @@ absl::Status CheckComplete(const Replicator& replicator, const Driver& driver) {
                             NoSnapshot("it has never received the data of all peers"), 1000);
 }
 
-absl::Status CheckCondition(v1::SnapshotCondition condition, const Replicator& replicator, const Driver& driver) {
+absl::Status CheckCondition(v1::SnapshotCondition condition, const Replicator& replicator,
+                            const Driver& driver) {
   if (condition == v1::SNAPSHOT_CONDITION_NONE) return absl::OkStatus();
   absl::Status status = CheckComplete(replicator, driver);
   if (condition == v1::SNAPSHOT_CONDITION_CONFIRMED) return status;

@@ -35,8 +35,8 @@ struct TraceCallsOptions {
 
 // Implements AdminService.Trace: streams the replicator's events as they happen.
 //
-// The replicator is traced while there is a caller, or if events are logged. Each caller has a bounded queue. A
-// slow reader loses the oldest events; the next message contains their number.
+// The replicator is traced while there is a caller, or if events are logged. Each caller has a bounded queue.
+// A slow reader loses the oldest events; the next message contains their number.
 //
 // Thread-safe, except where noted.
 class TraceCalls {
@@ -76,8 +76,8 @@ class TraceCalls {
   bool IsTracing() const { return options_.logs_events || HasCallers(); }
   void Remove(TraceStream* stream);
   void PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left_out = 0);
-  // Starts or stops the tracing of the replicator, on the driver's thread. At a pair, a new stream then learns
-  // the primary.
+  // Starts or stops the tracing of the replicator, on the driver's thread. At a pair, a new stream then
+  // learns the primary.
   void UpdateTracing(std::shared_ptr<TraceStream> new_stream = nullptr);
   Streams streams() const;
 

@@ -279,7 +279,8 @@ void KvServiceImpl::RunStatus(std::unique_ptr<StatusCall> call) {
   absl::Notification is_over;
   std::shared_ptr<void> notifier(nullptr, [&](void*) { is_over.Notify(); });
   const absl::Status refusal = node_context_->driver()->PostQuery(
-      [&, notifier = std::move(notifier), fill_status = status_(call->request())](const Replicator& replicator) {
+      [&, notifier = std::move(notifier),
+       fill_status = status_(call->request())](const Replicator& replicator) {
         fill_status(replicator, call->response());
         status = absl::OkStatus();
       });

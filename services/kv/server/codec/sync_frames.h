@@ -1,8 +1,8 @@
 // Carries Syncs of any size over a link, in requests of a limited size.
 //
 // A small Sync is one request. A larger one sends its entries ahead, in *frames*, and ends with a request
-// that has all other fields. The receiver keeps the entries in memory, so the replicator gets the whole Sync, or
-// nothing if the link breaks.
+// that has all other fields. The receiver keeps the entries in memory, so the replicator gets the whole Sync,
+// or nothing if the link breaks.
 //
 // The entries are encoded and decoded in *parts*, each of which fills one or several frames. So neither node
 // holds a second copy of a large event, and no single step takes long.

@@ -104,8 +104,9 @@ void FaultyOutbox::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
 
 // No fault has an empty destination.
 void FaultyOutbox::CallWitness(const WitnessCall& call) {
-  const bool is_name_taken = std::ranges::any_of(
-      replicator_->peers(), [](const Peer& peer) { return !peer.is_retired() && peer.node_id() == kWitness; });
+  const bool is_name_taken = std::ranges::any_of(replicator_->peers(), [](const Peer& peer) {
+    return !peer.is_retired() && peer.node_id() == kWitness;
+  });
   const std::string to = is_name_taken ? "" : kWitness;
   const Fate fate = FateOf(to, call);
   for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, call);

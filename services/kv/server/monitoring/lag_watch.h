@@ -77,8 +77,8 @@ class LagWatch {
   // Records all version vectors. Driver thread only. More frequent calls give more precise times.
   void Update(const Replicator& replicator, uint64_t now_ms);
 
-  // Returns the lags of replicator.peers() in order, as of the latest Update. Reads the store, so do not call it
-  // on the driver's thread.
+  // Returns the lags of replicator.peers() in order, as of the latest Update. Reads the store, so do not call
+  // it on the driver's thread.
   std::vector<PeerLag> PeerLags(const Store& store) const;
   // As PeerLags, without `writes` and without reading the store.
   std::vector<PeerLag> PeerLagTimes() const;

@@ -30,8 +30,8 @@ double Seconds(uint64_t ms) {
 
 // Adds a family with one series for each peer for which `value` returns a number.
 template <typename Value>
-void AddOfPeers(const ReplicatorFacts& replicator, MetricType type, const char* name, const char* help, Value value,
-                MetricFamilies* families) {
+void AddOfPeers(const ReplicatorFacts& replicator, MetricType type, const char* name, const char* help,
+                Value value, MetricFamilies* families) {
   MetricFamilyBuilder family(type, name, help);
   for (int i = 0; i < replicator.status.peers_size(); ++i) {
     const v1::PeerStatus& peer = replicator.status.peers(i);
@@ -191,7 +191,8 @@ void AddStability(const ReplicatorFacts& replicator, MetricFamilies* families) {
   AddGauge(families, "lamppost_kv_stable", "Counter up to which all writes are durable at every member.",
            static_cast<double>(status.stable()));
   AddGauge(families, "lamppost_kv_stable_lag_seconds",
-           "How long a member has lacked durable data that this node has.", Seconds(replicator.stable_lag_ms));
+           "How long a member has lacked durable data that this node has.",
+           Seconds(replicator.stable_lag_ms));
   MetricFamilyBuilder blocked_by(
       MetricType::Gauge, "lamppost_kv_stable_blocked_by",
       "Counters between the stable counter and the latest write, for the node that blocks it.");
@@ -339,7 +340,8 @@ void AddQueues(const ServerFacts& server, MetricFamilies* families) {
 
 MetricFamilies NodeFamilies(const ReplicatorFacts* replicator, const ServerFacts& server) {
   MetricFamilies families;
-  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", replicator != nullptr ? 1 : 0);
+  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.",
+           replicator != nullptr ? 1 : 0);
   AddCommits(server, &families);
   AddQueues(server, &families);
   if (replicator != nullptr) AddReplica(*replicator, &families);
