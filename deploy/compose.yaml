@@ -26,7 +26,7 @@ services:
       - 127.0.0.1:8000-8002:8000-8002
       - 127.0.0.1:8080:8080
 
-  # --insecure lets a server accept the connections that Docker passes on from this machine.
+  # --insecure lets a server accept the connections that Docker forwards from this machine.
   a:
     <<: *service
     command: lamppost-kv --id A --peers 127.0.0.1:8001,127.0.0.1:8002 --enable-faults --insecure

@@ -24,7 +24,7 @@ const NODE = { width: 92, height: 36 };
 const LETTER = { width: 7.2, height: 16 };
 
 const NOTABLE_LAG_MS = 500; // Under load, every link has a shorter lag.
-const RELAY_MS = 1000; // A third node passes a write on after this time.
+const RELAY_MS = 1000; // A third node relays a write after this time.
 
 // Shortens the beginning of a long id, because ids usually differ at their ends.
 function nameOf(node) {

@@ -100,7 +100,7 @@ const METRIC_ROWS = [
   },
   {
     title: 'Fsync latency, 99th percentile',
-    metric: 'lamppost_kv_flush_seconds',
+    metric: 'lamppost_kv_fsync_seconds',
     read: (readings, name) => readings.quantile(0.99, name),
     format: latency,
   },

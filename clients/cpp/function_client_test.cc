@@ -332,8 +332,8 @@ TEST_F(RequestStoresTest, ACallThatMayHaveRunNeverReachesAnotherStore) {
   EXPECT_EQ(lost.outcome, CallOutcome::kUnknown) << lost.status;
   ASSERT_EQ(lost.retry_servers.size(), 1u);
   EXPECT_EQ(lost.retry_servers[0].HostPort(), a_->address());
-  FunctionClient stranger(options_);
-  EXPECT_EQ(Repeat(&stranger, lost.request_id).outcome, CallOutcome::kUnknown);
+  FunctionClient outsider(options_);
+  EXPECT_EQ(Repeat(&outsider, lost.request_id).outcome, CallOutcome::kUnknown);
   Restart(&a_, other_);
   EXPECT_EQ(Repeat(&client, lost.request_id).outcome, CallOutcome::kUnknown);
   EXPECT_EQ(other_->runs(), 0);

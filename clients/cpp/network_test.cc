@@ -122,7 +122,7 @@ TEST(ProxyTest, RetriesAReadButNoIncrement) {
     EXPECT_TRUE(Client(reader.Options()).Get("x").ok()) << failure.error_message();
     ProxiedNode counter(failure);
     EXPECT_EQ(Client(counter.Options()).Increment("x", 1).outcome, Outcome::kUnknown);
-    EXPECT_EQ(counter.calls(), 1) << "the proxy could pass a retry on to another node";
+    EXPECT_EQ(counter.calls(), 1) << "the proxy could forward a retry to another node";
   }
 }
 

@@ -70,7 +70,7 @@ absl::Status WitnessRefusal(absl::string_view node);
 absl::Status AsRefusal(absl::Status status);
 bool IsRefusal(const absl::Status& status);
 
-// Marks an error as a call that a proxy has broken off. The proxy may pass a retry on to another node.
+// Marks an error as a call that a proxy has broken off. The proxy may forward a retry to another node.
 absl::Status AsProxyFailure(absl::Status status);
 bool IsProxyFailure(const absl::Status& status);
 

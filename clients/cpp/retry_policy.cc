@@ -55,7 +55,7 @@ RandomSource MakeRandomSource() {
 RetryDecision UnlessDiverted(RetryDecision decision, const absl::Status& status) {
   if (decision.action == RetryDecision::Action::kStop || !IsProxyFailure(status)) return decision;
   decision.action = RetryDecision::Action::kStop;
-  decision.why = "the proxy might pass a retry on to another node";
+  decision.why = "the proxy might forward a retry to another node";
   return decision;
 }
 

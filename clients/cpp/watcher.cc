@@ -20,7 +20,7 @@ namespace lamppost::client {
 namespace {
 
 // How long a name may lead to a node that does not know the watch's session.
-constexpr int64_t kStrangerMs = 30'000;
+constexpr int64_t kOutsiderMs = 30'000;
 constexpr int64_t kSilenceFactorMax = 16;
 
 absl::Status TimeIsUp() {
@@ -160,10 +160,10 @@ bool Watcher::Next() {
   return false;
 }
 
-bool Watcher::MayBeFromAStranger(const absl::Status& status, int64_t now_ms) const {
+bool Watcher::MayBeFromAnOutsider(const absl::Status& status, int64_t now_ms) const {
   const bool is_name = absl::StartsWith(client_->options().nodes[retry_.node()].Target(), "dns:");
   return has_answer_ && is_name && ErrorReason(status) == reasons::kSessionLost &&
-         now_ms - interrupted_ms_.value_or(now_ms) < kStrangerMs;
+         now_ms - interrupted_ms_.value_or(now_ms) < kOutsiderMs;
 }
 
 void Watcher::ReportStall(const absl::Status& status, int64_t now_ms) {
@@ -191,7 +191,7 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
     return false;
   }
   const absl::Status failure =
-      MayBeFromAStranger(end.status, now_us / 1000) ? absl::UnavailableError("") : end.status;
+      MayBeFromAnOutsider(end.status, now_us / 1000) ? absl::UnavailableError("") : end.status;
   const RetryDecision decision = retry_.OnFailure(failure, end.reach, now_us / 1000);
   const bool again = decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {

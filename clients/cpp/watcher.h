@@ -102,7 +102,7 @@ class Watcher {
   bool PrepareRetry(const AttemptEnd& end);
   int64_t DeadlineMs() const;
   // Whether the error may come from another cluster's node at an old address of the node's name.
-  bool MayBeFromAStranger(const absl::Status& status, int64_t now_ms) const;
+  bool MayBeFromAnOutsider(const absl::Status& status, int64_t now_ms) const;
   // Calls on_stalled if the interruption has lasted too long.
   void ReportStall(const absl::Status& status, int64_t now_ms);
 

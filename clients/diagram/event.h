@@ -68,7 +68,7 @@ struct Event {
   // Hidden in diagrams by default.
   bool is_quiet = false;
   // "push", "catch-up", "full", "repair", "heartbeat", "greeting", "answer" or "refusal: gap"; for a write:
-  // "write", "delete", "expire" or "record". For a call that a replica passes on: its type. For a note of a
+  // "write", "delete", "expire" or "record". For a call that a replica forwards: its type. For a note of a
   // pair: "pass", "refusal", "wait", kConfirmation, "claim", "granted", "refused", "unanswered", "undo",
   // "replay", kNewRole, or "pair" for other news about the roles.
   std::string what;
@@ -83,7 +83,7 @@ struct Event {
 
   // Only the nodes of a pair report the following.
   std::optional<bool> is_primary;          // Whether the node is the primary from this event on.
-  std::optional<uint64_t> client_counter;  // For a kSend that passes a client's request on: its counter.
+  std::optional<uint64_t> client_counter;  // For a kSend that forwards a client's request: its counter.
   std::string request_id;                  // Of a call. A retry has the same one.
   std::string error;                       // The reason with which a call fails. `detail` may explain it.
 };

@@ -414,7 +414,7 @@ std::string PhraseOf(const Event& event) {
   switch (event.kind) {
     case Event::Kind::kSend:
       if (event.client_counter) {
-        return absl::StrCat("passes a client's ", ContentOf(event), " on to ", Printable(event.message.to),
+        return absl::StrCat("forwards a client's ", ContentOf(event), " to ", Printable(event.message.to),
                             IdOf(event));
       }
       return absl::StrCat("sends ", ContentOf(event), " to ", Printable(event.message.to));

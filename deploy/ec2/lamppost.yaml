@@ -350,7 +350,7 @@ Resources:
       IpProtocol: tcp
       FromPort: 8000
       ToPort: 8002
-      Description: replication, and the clients that a replica passes on to the primary
+      Description: replication, and the clients that a replica forwards to the primary
   FunctionsFromWithin:
     Type: AWS::EC2::SecurityGroupIngress
     Condition: HasFunctions

@@ -161,7 +161,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
           runbook: docs/pair/troubleshooting.md#a-disk-is-full
       - alert: LamppostFsyncSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_flush_seconds_bucket[5m]))) > 0.25
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_fsync_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels:
           severity: warning

@@ -394,9 +394,9 @@ tests:
   - name: LamppostFsyncSlow fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_flush_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0x30"}
-      - {series: 'lamppost_kv_flush_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.5"}', values: "0+100x30"}
-      - {series: 'lamppost_kv_flush_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0x30"}
+      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.5"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
     alert_rule_test:
       - eval_time: 25m
         alertname: LamppostFsyncSlow
@@ -408,8 +408,8 @@ tests:
   - name: LamppostFsyncSlow stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_flush_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0+100x30"}
-      - {series: 'lamppost_kv_flush_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
     alert_rule_test:
       - {eval_time: 25m, alertname: LamppostFsyncSlow, exp_alerts: []}
   - name: LamppostMemoryNearLimit fires

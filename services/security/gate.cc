@@ -80,7 +80,7 @@ std::optional<std::string> TokenOf(const Gate::Context& context) {
   return authorization ? std::make_optional(TokenIn(*authorization)) : std::nullopt;
 }
 
-// The client of a passed-on call has one of these: its token, or the URI in its certificate.
+// The client of a forwarded call has one of these: its token, or the URI in its certificate.
 constexpr char kClientTokenKey[] = "lamppost-client-token-bin";
 constexpr char kClientUriKey[] = "lamppost-client-uri";
 
@@ -205,7 +205,7 @@ absl::StatusOr<Caller> Gate::Identify(const Context& context) {
     constexpr int64_t kRetryDelayMs = 100;
     return MakeRetryableError(
         absl::StatusCode::kUnavailable, reasons::kNoPrimary,
-        absl::StrCat(sender->identity.Text(), " has passed the call on, but is not a connected peer; retry"),
+        absl::StrCat(sender->identity.Text(), " has forwarded the call, but is not a connected peer; retry"),
         kRetryDelayMs);
   }
   if (token) return policy()->Identify({Chain(), token}, absl::Now());
@@ -221,12 +221,12 @@ void Gate::SetProxy(const std::string& node_id) {
   if (std::exchange(proxy_, node_id) != node_id) policy_number_.fetch_add(1, std::memory_order_release);
 }
 
-absl::Status Gate::Authenticate(const Context& context, grpc::ClientContext* passed_on) {
+absl::Status Gate::Authenticate(const Context& context, grpc::ClientContext* forwarded) {
   const absl::StatusOr<Caller> caller = IdentifySender(context);
   if (!caller.ok()) return Refuse(context, caller.status());
-  if (passed_on == nullptr) return absl::OkStatus();
+  if (forwarded == nullptr) return absl::OkStatus();
   const std::optional<std::string> token = TokenOf(context);
-  passed_on->AddMetadata(token ? kClientTokenKey : kClientUriKey, token ? *token : caller->identity.Uri());
+  forwarded->AddMetadata(token ? kClientTokenKey : kClientUriKey, token ? *token : caller->identity.Uri());
   return absl::OkStatus();
 }
 

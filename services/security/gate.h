@@ -74,12 +74,12 @@ class Gate {
   // Changes whenever running streams need another check. Above 0.
   uint64_t policy_number() const { return policy_number_.load(std::memory_order_acquire); }
 
-  // Sets the only node that may pass calls on, the peer of a pair; empty: none. Such a call has the rights
+  // Sets the only node that may forward calls, the peer of a pair; empty: none. Such a call has the rights
   // that this gate gives to its client. From any other node, it fails with UNAVAILABLE (NO_PRIMARY).
   void SetProxy(const std::string& node_id);
-  // Whether the caller has valid credentials of its own, whatever its roles are. If `passed_on` is not null,
+  // Whether the caller has valid credentials of its own, whatever its roles are. If `forwarded` is not null,
   // it then gets these credentials.
-  absl::Status Authenticate(const Context& context, grpc::ClientContext* passed_on = nullptr);
+  absl::Status Authenticate(const Context& context, grpc::ClientContext* forwarded = nullptr);
 
   absl::Status Authorize(const Context& context, Right right);
   absl::Status AuthorizeFunction(const Context& context, absl::string_view method);

@@ -54,12 +54,12 @@ void LogEnd::Committed(LogPosition end) {
   if (records_commits_) Write(kAcknowledged, end);
 }
 
-void LogEnd::Flushed(LogPosition end) {
+void LogEnd::Fsynced(LogPosition end) {
   absl::MutexLock lock(&mutex_);
-  if (end > flushed_) Write(kDurable, flushed_ = end);
+  if (end > fsynced_) Write(kDurable, fsynced_ = end);
 }
 
-void LogEnd::FlushFailed() {
+void LogEnd::FsyncFailed() {
   absl::MutexLock lock(&mutex_);
   records_commits_ = false;
   Write(kAcknowledged, {});

@@ -38,16 +38,16 @@ class LogEnd {
   // Creates the file, or forgets its positions. acknowledgement: as in RocksDbOptions. REQUIRES: the caller
   // has the store open.
   LogEnd(const std::string& directory, Durability acknowledgement);
-  // Flushes the file to stable storage.
+  // Makes the file durable.
   ~LogEnd();
   LogEnd(const LogEnd&) = delete;
   LogEnd& operator=(const LogEnd&) = delete;
 
   // Report that the log has reached this position in the page cache, or on stable storage.
   void Committed(LogPosition end);
-  void Flushed(LogPosition end);
-  // The file system may now drop the unflushed bytes, as a power failure does.
-  void FlushFailed();
+  void Fsynced(LogPosition end);
+  // The file system may now drop the dirty bytes, as a power failure does.
+  void FsyncFailed();
 
   LogPosition committed() const;
 
@@ -58,7 +58,7 @@ class LogEnd {
   mutable absl::Mutex mutex_;
   bool records_commits_ ABSL_GUARDED_BY(mutex_);
   LogPosition committed_ ABSL_GUARDED_BY(mutex_);
-  LogPosition flushed_ ABSL_GUARDED_BY(mutex_);
+  LogPosition fsynced_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost::kv

@@ -428,7 +428,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   db_options.listeners.insert(db_options.listeners.begin(),
                               std::make_shared<DeletionListener>(storage->files_));
   // If a power failure kept the start of a log but not the end of the previous one, the store would look
-  // damaged. The next Flush reports an error of this sync.
+  // damaged. The next Fsync reports an error of this sync.
   db_options.listeners.push_back(std::make_shared<SealListener>(
       [self = storage.get()] { self->SyncLog(/*is_sealed=*/true).PermitUncheckedError(); }));
   const rocksdb::Status status = OpenRocksDb(db_options, storage->directory_, &storage->db_);
@@ -458,7 +458,7 @@ RocksDbStorage::~RocksDbStorage() {
   if (db_ == nullptr) return;
   compactor_.reset();
   // No caller is left to receive the error, and no call has promised that these writes are durable.
-  Flush().IgnoreError();
+  Fsync().IgnoreError();
   db_->Close().PermitUncheckedError();
 }
 
@@ -573,10 +573,10 @@ void RocksDbStorage::RecordLogEnd(Durability durability) {
   if (!is_known) return;
   const LogPosition end = {log->LogNumber(), log->SizeFileBytes()};
   log_end_->Committed(end);
-  if (durability == Durability::kSync) log_end_->Flushed(end);
+  if (durability == Durability::kSync) log_end_->Fsynced(end);
 }
 
-// RocksDB runs one sync at a time, so a flush would first wait for the previous one. Once RocksDB has synced
+// RocksDB runs one sync at a time, so an fsync would first wait for the previous one. Once RocksDB has synced
 // a log, its name and all earlier logs are durable. From then on, an fdatasync of that file is enough.
 rocksdb::Status RocksDbStorage::SyncLog(bool is_sealed) {
   const uint64_t log = committed_log_;
@@ -598,15 +598,15 @@ rocksdb::Status RocksDbStorage::SyncLog(bool is_sealed) {
   ++syncs_ended_;
   if (fd < 0) synced_log_ = log;
   if (sync_status_.ok()) sync_status_ = status;
-  if (!status.ok() && log_end_ != nullptr) log_end_->FlushFailed();
+  if (!status.ok() && log_end_ != nullptr) log_end_->FsyncFailed();
   return sync_status_;
 }
 
-absl::Status RocksDbStorage::Flush() {
+absl::Status RocksDbStorage::Fsync() {
   if (absl::Status status = CheckWritable(); !status.ok()) return status;
   const LogPosition end = log_end_->committed();
   const rocksdb::Status status = SyncLog();
-  if (status.ok()) log_end_->Flushed(end);
+  if (status.ok()) log_end_->Fsynced(end);
   return FinishWrite(status);
 }
 

@@ -127,7 +127,7 @@ struct RocksDbFacts {
   uint64_t delayed_write_bytes_per_second = 0;  // 0: writes are not delayed.
 };
 
-// Reads and Flush are thread-safe; only one thread at a time may commit. Every read verifies the checksums of
+// Reads and Fsync are thread-safe; only one thread at a time may commit. Every read verifies the checksums of
 // the data from disk. Destroy snapshots and cursors before the storage.
 class RocksDbStorage : public Storage {
  public:
@@ -145,7 +145,7 @@ class RocksDbStorage : public Storage {
   // Whether the store is exactly as its last process left it. False if unknown.
   bool IsLatest() const { return is_latest_; }
 
-  // Flushes committed writes to stable storage, unless a write has failed.
+  // Makes committed writes durable, unless a write has failed.
   ~RocksDbStorage() override;
   RocksDbStorage(const RocksDbStorage&) = delete;
   RocksDbStorage& operator=(const RocksDbStorage&) = delete;
@@ -160,7 +160,7 @@ class RocksDbStorage : public Storage {
   std::unique_ptr<Store> WithoutDisk(bool* needs_disk) const override;
   absl::Status Commit(const WriteBatch& batch, Durability durability) override;
   absl::Status Consume(WriteBatch* batch, Durability durability) override;
-  absl::Status Flush() override;
+  absl::Status Fsync() override;
   void MarkLatest() override;
   void UnmarkLatest() override;
 

@@ -205,11 +205,11 @@ TEST_F(RocksDbStorageTest, KeepsCommittedWritesIfTheProcessIsKilled) {
   for (int i = 0; i < 500; ++i) ASSERT_EQ(Get(absl::StrCat(i)), "v") << i;
 }
 
-TEST_F(RocksDbStorageTest, KeepsFlushedIntervalWritesAfterACrash) {
+TEST_F(RocksDbStorageTest, KeepsFsyncedIntervalWritesAfterACrash) {
   Open();
   Put("x", "10", Durability::kInterval);
-  EXPECT_TRUE(storage_->Flush().ok());
-  EXPECT_TRUE(storage_->Flush().ok());
+  EXPECT_TRUE(storage_->Fsync().ok());
+  EXPECT_TRUE(storage_->Fsync().ok());
   // A copy of the files of an open store is what a crash would leave.
   const std::string copy = directory_ + "_copy";
   fs::remove_all(copy);
@@ -274,49 +274,49 @@ TEST_F(RocksDbStorageTest, TornLogTailLosesOnlyTheUnfinishedBatch) {
   EXPECT_EQ(Get("key99"), "again");
 }
 
-TEST_F(RocksDbStorageTest, PowerFailureMayLoseOnlyCommitsAfterTheLastFlush) {
+TEST_F(RocksDbStorageTest, PowerFailureMayLoseOnlyCommitsAfterTheLastFsync) {
   Open();
-  Put("flushed", "1");
-  ASSERT_TRUE(storage_->Flush().ok());
+  Put("fsynced", "1");
+  ASSERT_TRUE(storage_->Fsync().ok());
   const std::string log = FilesEndingIn(directory_, ".log").back();
-  const std::string flushed = ReadBytes(log);
+  const std::string fsynced = ReadBytes(log);
   Put("later", "2");
   const std::string end_before_the_crash = ReadBytes(directory_ + "/LOG_END");
   storage_.reset();
   WriteBytes(directory_ + "/LOG_END", end_before_the_crash);
-  WriteBytes(log, flushed.substr(0, flushed.size() - 1));
+  WriteBytes(log, fsynced.substr(0, fsynced.size() - 1));
   ExpectOpenFindsDamage();
-  WriteBytes(log, flushed);
+  WriteBytes(log, fsynced);
   Open();
-  EXPECT_EQ(Get("flushed"), "1");
+  EXPECT_EQ(Get("fsynced"), "1");
 }
 
-TEST_F(RocksDbStorageTest, UnflushedCommitsMustSurviveOnlyIfTheyAreAcknowledgedAndTheMarkIsInMemory) {
-  const auto opens_without_unflushed = [&](Durability acknowledgement, const std::string& mark_directory) {
+TEST_F(RocksDbStorageTest, DirtyCommitsMustSurviveOnlyIfTheyAreAcknowledgedAndTheMarkIsInMemory) {
+  const auto opens_without_dirty = [&](Durability acknowledgement, const std::string& mark_directory) {
     fs::remove_all(directory_);
     Open({.mark_directory = mark_directory, .acknowledgement = acknowledgement});
-    Put("flushed", "1");
-    EXPECT_TRUE(storage_->Flush().ok());
+    Put("fsynced", "1");
+    EXPECT_TRUE(storage_->Fsync().ok());
     const std::string log = FilesEndingIn(directory_, ".log").back();
-    const std::string flushed = ReadBytes(log);
+    const std::string fsynced = ReadBytes(log);
     Put("later", "2");
     const std::string end_before_the_crash = ReadBytes(directory_ + "/LOG_END");
     storage_.reset();
     WriteBytes(directory_ + "/LOG_END", end_before_the_crash);
-    WriteBytes(log, flushed.substr(0, flushed.size() - 1));
+    WriteBytes(log, fsynced.substr(0, fsynced.size() - 1));
     ExpectRefused(TryOpen({.mark_directory = mark_directory}), absl::StatusCode::kDataLoss, "DATA_CORRUPT");
-    WriteBytes(log, flushed);
+    WriteBytes(log, fsynced);
     const bool opens = TryOpen({.mark_directory = mark_directory}).ok();
     storage_.reset();
     fs::remove(MarkPath());
     return opens;
   };
-  EXPECT_FALSE(opens_without_unflushed(Durability::kInterval, "/dev/shm"));
-  EXPECT_TRUE(opens_without_unflushed(Durability::kSync, "/dev/shm"));
+  EXPECT_FALSE(opens_without_dirty(Durability::kInterval, "/dev/shm"));
+  EXPECT_TRUE(opens_without_dirty(Durability::kSync, "/dev/shm"));
   struct statfs file_system {};
   ASSERT_EQ(statfs(::testing::TempDir().c_str(), &file_system), 0);
   if (file_system.f_type == TMPFS_MAGIC) GTEST_SKIP() << "the temporary directory is a tmpfs";
-  EXPECT_TRUE(opens_without_unflushed(Durability::kInterval, ::testing::TempDir()));
+  EXPECT_TRUE(opens_without_dirty(Durability::kInterval, ::testing::TempDir()));
 }
 
 TEST_F(RocksDbStorageTest, IgnoresADamagedLogEnd) {
@@ -633,7 +633,7 @@ TEST_F(FullDiskTest, StopsWritesWithoutLosingData) {
   --acknowledged;
   ExpectRefused(status, absl::StatusCode::kResourceExhausted, "DISK_FULL");
   ExpectRefused(TryPut("more", "v"), absl::StatusCode::kFailedPrecondition, "STORAGE_FAILED");
-  ExpectRefused(storage_->Flush(), absl::StatusCode::kFailedPrecondition, "STORAGE_FAILED");
+  ExpectRefused(storage_->Fsync(), absl::StatusCode::kFailedPrecondition, "STORAGE_FAILED");
   EXPECT_EQ(Get("key0"), RandomBytes(65536, 0));  // Reads still work.
 
   storage_.reset();

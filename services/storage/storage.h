@@ -150,7 +150,7 @@ class WriteBatch {
 // When a committed batch reaches stable storage.
 enum class Durability {
   kSync,      // When Commit returns, together with all earlier batches.
-  kInterval,  // At the next Flush. Until then it survives a crash of the process, but not of the machine.
+  kInterval,  // At the next Fsync. Until then it survives a crash of the process, but not of the machine.
 };
 
 class Storage : public Store {
@@ -166,9 +166,9 @@ class Storage : public Store {
     return Commit(*batch, durability);
   }
 
-  // Flushes all committed batches to stable storage. Errors and their consequences as for Commit.
-  // Thread-safe, also with Commit.
-  virtual absl::Status Flush() = 0;
+  // Makes all committed batches durable. Errors and their consequences as for Commit. Thread-safe, also with
+  // Commit.
+  virtual absl::Status Fsync() = 0;
 
   // Declares that the store is not an older copy: no other node has a write of this node that is missing
   // here. From now on, the store records this for the next process if it can. Call this function on the

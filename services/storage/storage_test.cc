@@ -131,7 +131,7 @@ TEST_P(StorageContractTest, DistinguishesAnEmptyValueFromAMissingKey) {
 TEST_P(StorageContractTest, AcceptsAnEmptyBatch) {
   const WriteBatch batch;
   EXPECT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
-  EXPECT_TRUE(storage_->Flush().ok());
+  EXPECT_TRUE(storage_->Fsync().ok());
 }
 
 TEST_P(StorageContractTest, OperationsOfABatchApplyInOrder) {
@@ -425,16 +425,16 @@ TEST_P(StorageContractTest, ReadersNeverSeeAPartialBatch) {
   EXPECT_GT(views, 0);
 }
 
-TEST_P(StorageContractTest, FlushRunsConcurrentlyWithCommits) {
+TEST_P(StorageContractTest, FsyncRunsConcurrentlyWithCommits) {
   std::atomic<bool> done{false};
-  std::thread flusher([&] {
+  std::thread fsync_thread([&] {
     do {
-      EXPECT_TRUE(storage_->Flush().ok());
+      EXPECT_TRUE(storage_->Fsync().ok());
     } while (!done);
   });
   for (int i = 0; i < 500; ++i) Put(Space::kData, absl::StrCat(i), "v");
   done = true;
-  flusher.join();
+  fsync_thread.join();
   EXPECT_EQ(Scan(*storage_, Space::kData).size(), 500u);
 }
 

@@ -47,7 +47,7 @@ class StoreFilesTest : public ::testing::Test {
       ASSERT_TRUE(status.ok()) << status;
       if (keys_ % 50 == 49) storage_->CheckFiles();
     }
-    ASSERT_TRUE(storage_->Flush().ok());
+    ASSERT_TRUE(storage_->Fsync().ok());
   }
   void ExpectAllKeys() const {
     for (int number = 0; number < keys_; ++number) {

@@ -185,7 +185,7 @@ absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port
   const absl::Time deadline = absl::Now() + kProxyStartLimit;
   while (SendCommand(*port, "PING") != "+PONG\r\n") {
     if (absl::Status status = (*process)->CheckRunning(); !status.ok()) return status;
-    if (absl::Now() > deadline) return absl::DeadlineExceededError("HAProxy does not pass a PING on");
+    if (absl::Now() > deadline) return absl::DeadlineExceededError("HAProxy does not forward a PING");
     absl::SleepFor(absl::Milliseconds(10));
   }
   return Haproxy{*std::move(process), *port};

@@ -60,7 +60,7 @@ struct Haproxy {
   int port = 0;
 };
 
-// Starts a proxy that passes this number of connections on to a Redis port. Returns when PING gets through.
+// Starts a proxy that forwards this number of connections to a Redis port. Returns when PING gets through.
 absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
                                      const std::string& directory);
 

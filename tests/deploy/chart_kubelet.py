@@ -79,7 +79,7 @@ class Container:
         limit_s = action.get("timeoutSeconds", 60)
         try:
             if "exec" in action:
-                # nsenter does not pass on a signal, so the limit applies inside.
+                # nsenter does not forward a signal, so the limit applies inside.
                 command = self.command_inside(["timeout", str(limit_s), *action["exec"]["command"]])
                 return subprocess.run(command, capture_output=True, check=False).returncode == 0
             if "tcpSocket" in action:

@@ -104,7 +104,7 @@ class Container:
 
     def stop(self, number=signal.SIGTERM):
         pid = self._pid
-        # Unlike the first process of Docker, that of bwrap passes on no signal.
+        # Unlike the first process of Docker, that of bwrap forwards no signal.
         if self.service.get("init") and number != signal.SIGKILL:
             pid = int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
         os.kill(pid, number)

@@ -31,9 +31,9 @@ INTERFACES = {"NodeA": "InterfaceA", "NodeB": "InterfaceB", "NodeC": "InterfaceC
 DEVICE_BYTES = 300 << 20
 PASSWORD = "8c1f6d0e5b7a49d2a3e4f5061728394a"
 SIGNAL_PATH = "/signals?Expires=1&Signature=a%2Fb"
-# The public addresses of the reader's machine and of a stranger's.
+# The public addresses of the reader's machine and of an outsider's.
 READER = "198.51.100.7"
-STRANGER = "192.0.2.1"
+OUTSIDER = "192.0.2.1"
 USER_DATA_BYTES_MAX = 16 << 10
 SECRET = "lps_" + base64.urlsafe_b64encode(bytes(32) + hashlib.sha256(b"lps_" + bytes(32)).digest()[:4]).decode()
 # Stands in for the command line of AWS at an instance with the nodes' role.
@@ -198,11 +198,11 @@ class TemplateTest(unittest.TestCase):
 
     def test_labs_open_only_ssh_to_the_internet_and_everything_to_their_vpc(self):
         stack = documented_stack("The labs")
-        for address in READER, STRANGER, "10.1.0.1":
+        for address in READER, OUTSIDER, "10.1.0.1":
             self.assertEqual(stack.open_ports(address), {22})
         self.assertEqual(stack.open_ports("10.0.0.200"), {22, 5000, 6379, 8000, 8001, 8002})
         stack.values["SshCidr"] = READER + "/32"
-        self.assertEqual((stack.open_ports(READER), stack.open_ports(STRANGER)), ({22}, set()))
+        self.assertEqual((stack.open_ports(READER), stack.open_ports(OUTSIDER)), ({22}, set()))
 
     def test_labs_have_public_addresses_and_a_route_to_the_internet(self):
         stack = documented_stack("The labs")
@@ -218,9 +218,9 @@ class TemplateTest(unittest.TestCase):
         for interface in INTERFACES.values():
             self.assertIn(stack.property(interface, "PrivateIpAddress"), usable)
 
-    def test_production_admits_its_user_and_its_clients_but_no_stranger(self):
+    def test_production_admits_its_user_and_its_clients_but_no_outsider(self):
         stack = documented_stack("Production")
-        self.assertEqual((stack.open_ports(READER), stack.open_ports(STRANGER)), ({22}, set()))
+        self.assertEqual((stack.open_ports(READER), stack.open_ports(OUTSIDER)), ({22}, set()))
         self.assertEqual(stack.open_ports("172.31.5.5"), {5000, 8000, 8001, 8002})
         stack.values["SshCidr"] = ""
         self.assertEqual(stack.open_ports(READER), set())

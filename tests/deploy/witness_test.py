@@ -159,7 +159,7 @@ class WitnessTest(unittest.TestCase):
         self.assertEqual(pair.host("B").ask("systemctl is-enabled lamppost-kv@B"), "masked-runtime\n")
         pair.perform(comeback)
         pair.await_everywhere("GET forced", "1")
-        # B passes its clients on before it is in sync.
+        # B forwards its clients before it is in sync.
         hosts.wait_for("the force to end", lambda: not pair.pair_status("A")["witness"]["forced"], LIMIT_S)
 
     def test_empty_peer_waits_for_the_witness(self):

@@ -117,7 +117,7 @@ class WitnessTest(unittest.TestCase):
         self.assert_rows(reader, "A", r"\(primary\) receives IncrementRequest scenario/visits from B",
                          "scenario/visits = 1", "waits until B confirms", "asks the witness",
                          r"\d: is no longer the primary", r"\d: sends the error NO_PRIMARY .* to a client")
-        self.assert_rows(reader, "B", r"\d: passes a client's IncrementRequest scenario/visits on to A",
+        self.assert_rows(reader, "B", r"\d: forwards a client's IncrementRequest scenario/visits to A",
                          "receives push scenario/visits from A", "asks the witness", "the witness agrees",
                          r"\(primary\) becomes the primary", "its result was scenario/visits = 1",
                          r"\(primary\) sends IncrementResponse scenario/visits to a client")

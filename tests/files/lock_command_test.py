@@ -69,13 +69,13 @@ class CommandTest(unittest.TestCase):
 
 
 class LockCommandTest(CommandTest):
-    def test_passes_on_streams_and_the_exit_code(self):
+    def test_forwards_streams_and_the_exit_code(self):
         self.assertEqual(self.finish(self.lock("cat; echo err >&2; exit 42"), 42, "in\n"), "in\nerr\n")
         self.finish(self.lock("kill -PIPE $$"), 128 + signal.SIGPIPE)
         self.assertIn("cannot run", self.finish(self.start("lock", self.name, "--", "no-such-program"), 127))
         self.assertFalse(self.is_taken())
 
-    def test_passes_on_signals_and_holds_the_lock_during_the_clean_up(self):
+    def test_forwards_signals_and_holds_the_lock_during_the_clean_up(self):
         for name in "HUP", "TERM", "USR1":
             holder = self.lock(f"trap 'lamppost put clean {name} --guard; exit $?' {name}; echo; "
                                "while :; do sleep 0.05; done")

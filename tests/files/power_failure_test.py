@@ -32,7 +32,7 @@ class PowerFailureTest(ServerTest):
         for each in server, *peers:
             each.cut_power()
         # The worst case for the next start is a LOG_END that has reached the disk, although the log has not.
-        self.disk.discard_unflushed(path for path in server.data.rglob("*")
+        self.disk.discard_dirty_pages(path for path in server.data.rglob("*")
                                     if path.is_file() and path.name != "LOG_END")
         start(server)
 
@@ -80,7 +80,7 @@ class RedisTest(PowerFailureTest):
         self.check(node, peer, primary=peer)
 
 
-class UnflushedTailTest(ServerTest):
+class DirtyTailTest(ServerTest):
     """Both nodes lose the bytes without an fsync, but their machines keep running."""
 
     def check(self, fault, *options):
@@ -94,9 +94,9 @@ class UnflushedTailTest(ServerTest):
         primary.call("SET", "earlier", 1)
         client = self.connect(primary)
         client.call("PING")
-        fault(disks, nodes, lambda: client.send(b"SET unflushed 1\r\n"))
+        fault(disks, nodes, lambda: client.send(b"SET dirty 1\r\n"))
         for node, disk in zip(nodes, disks):
-            disk.discard_unflushed(path for path in node.data.iterdir() if path.name != "LOG_END")
+            disk.discard_dirty_pages(path for path in node.data.iterdir() if path.name != "LOG_END")
         with logs_after_failure(*nodes):
             start(*nodes)
             wait_until_in_sync(*nodes)

@@ -186,7 +186,7 @@ class RedisSessions {
     redis::TestNode::Settings settings;
     settings.replicator.node_id = "A";
     settings.replicator.cluster = "c";
-    settings.replicator.durability = kv::Durability::kInterval;  // The input does not schedule the flushes.
+    settings.replicator.durability = kv::Durability::kInterval;  // The input does not schedule the fsyncs.
     settings.after_group = [this] { groups_.Wait(); };
     if ((bits & kSmallBuffers) != 0) settings.port.budget = std::make_shared<BufferBudget>(4096);
     if ((bits & kSmallGroups) != 0) {

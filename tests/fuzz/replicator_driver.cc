@@ -57,7 +57,7 @@ kv::Output ReplicatorDriver::Group(absl::FunctionRef<void(kv::RawNode*)> inputs)
   inputs(node_.get());
   node_->RunWaitingWrites();
   kv::Output output = *node_->Stage();
-  status_ = node_->CommitAndFlush();
+  status_ = node_->CommitAndFsync();
   if (!status_.ok()) {
     node_.reset();
     return {};

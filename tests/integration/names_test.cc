@@ -89,11 +89,11 @@ TEST_F(PeerNames, ReplicationResumesAfterTwoMembersHaveSwappedTheirAddresses) {
   ExpectReplication("swapped");
 }
 
-TEST_F(PeerNames, ReplicationResumesWhileAStrangerAnswersAtTheOldAddress) {
+TEST_F(PeerNames, ReplicationResumesWhileAnOutsiderAnswersAtTheOldAddress) {
   nodes_.erase("B");
-  const std::unique_ptr<Node> stranger = MakeNode("X", 12, NewTestPath("stranger"));
-  ASSERT_OK(stranger->Start());
-  ASSERT_OK(WaitFor("A to reach the stranger", kPatience,
+  const std::unique_ptr<Node> outsider = MakeNode("X", 12, NewTestPath("outsider"));
+  ASSERT_OK(outsider->Start());
+  ASSERT_OK(WaitFor("A to reach the outsider", kPatience,
                     [&] { return nodes_["A"]->Log().find("node X answers there") != std::string::npos; }));
   Launch("B", 22);
   SetNames(11, 22, 13);

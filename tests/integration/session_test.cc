@@ -85,7 +85,7 @@ TEST_F(SessionTest, EveryResponseSessionCoversItsData) {
   EXPECT_GE(CounterOf(gone->session(), "A"), deleted->version().counter());
 }
 
-// A client that only passes each answer's session on must not lose its write at A by writing at B.
+// A client that only keeps the session of the latest answer must not lose its write at A by writing at B.
 TEST_F(SessionTest, EveryResponseSessionCoversThatOfItsRequest) {
   SetLinksOfB(LinkProxy::Mode::kCut);
   const auto at_a = cluster_.client("A")->Put("x", "new");

@@ -133,7 +133,7 @@ TEST_F(WatchingTest, TheClocksOfAnIdleClusterStandStill) {
   EXPECT_EQ(ReadClocks(), before);
 }
 
-// The command passes the highest counter that it has seen on to the next node.
+// The command sends the highest counter that it has seen to the next node.
 TEST_F(WatchingTest, APausedNodeLearnsNoCounters) {
   Start({});
   Settle();

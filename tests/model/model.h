@@ -69,7 +69,7 @@ struct Event {
   // For a Header, which does not know its elements: the collection has none before or after the write.
   bool was_empty = false;
   bool is_empty = false;
-  bool may_lack_elements = false;  // It only seems empty, because a third node has passed on its header.
+  bool may_lack_elements = false;  // It only seems empty, because a third node has forwarded its header.
 };
 
 // The effect of a client's write on a key, or on one of its elements.

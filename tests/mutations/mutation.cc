@@ -12,8 +12,8 @@ constexpr Description kAll[] = {
     {Mutation::kAckBeforeFsync, Part::kStore, "ack-before-fsync"},
     // An output does not wait for the fsync that reserves its counters.
     {Mutation::kOutputBeforeReservation, Part::kStore, "output-before-reservation"},
-    // A flush takes effect although an earlier one may still fail.
-    {Mutation::kLaterFlushTrusted, Part::kStore, "later-flush-trusted"},
+    // An fsync takes effect although an earlier one may still fail.
+    {Mutation::kLaterFsyncTrusted, Part::kStore, "later-fsync-trusted"},
     // A failed commit is treated as done.
     {Mutation::kFailedCommitIgnored, Part::kStore, "failed-commit-ignored"},
     // The version vector is on stable storage before the writes that it covers.
@@ -289,9 +289,9 @@ constexpr Description kAll[] = {
     {Mutation::kOwnTimeout, Part::kStore, "own-timeout"},
     // A read of a deleted key does not wait for the deletion.
     {Mutation::kDeletionsNotHeld, Part::kStore, "deletions-not-held"},
-    // The heartbeats of a replica confirm writes that it has not flushed.
+    // The heartbeats of a replica confirm writes that it has not fsynced.
     {Mutation::kConfirmBeforeFsync, Part::kStore, "confirm-before-fsync"},
-    // A reply waits for the replica, but not for the primary's own flush.
+    // A reply waits for the replica, but not for the primary's own fsync.
     {Mutation::kReplyBeforeFsync, Part::kStore, "reply-before-fsync"},
     // A replica stays in sync although its echoes are too late for a lease.
     {Mutation::kLateEchoCounts, Part::kStore, "late-echo-counts"},

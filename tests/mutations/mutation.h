@@ -22,7 +22,7 @@ enum class Mutation {
   kLastArrivalWins,
   kAckBeforeFsync,
   kOutputBeforeReservation,
-  kLaterFlushTrusted,
+  kLaterFsyncTrusted,
   kFailedCommitIgnored,
   kVectorBeforeData,
   kTombstoneByAge,

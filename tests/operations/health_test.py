@@ -226,7 +226,7 @@ class FullDiskTest(HealthTest):
     def await_room(self, node):
         wait_for(f"{node.id} to accept writes", lambda: node.call("SET", "new", 1) == "OK")
 
-    def test_a_full_primary_hands_over_and_passes_its_connections_on(self):
+    def test_a_full_primary_hands_over_and_forwards_its_connections(self):
         a, b = self.start("AB")
         a.call("SET", "session", "alice")
         a.add_ballast(RESERVE_BYTES // 8)

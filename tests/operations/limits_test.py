@@ -197,7 +197,7 @@ class MemoryTest(LimitTest):
         self.assertTrue(replies == ["OK", page] * 2500)
 
 
-class StrangerTest(LimitTest):
+class UnauthenticatedTest(LimitTest):
     def setUp(self):
         tls = self.folder() / "tls"
         PROGRAMS.run("tls", "init", tls, "node/A=127.0.0.1", "user/app=read,write")
@@ -221,25 +221,25 @@ class StrangerTest(LimitTest):
         https.sendall(http_get("k", self.token))
         self.assertEqual(http_answer(https)[0], 200)
 
-    def test_strangers_lose_their_own_connections_and_learn_why(self):
+    def test_unauthenticated_clients_lose_their_own_connections_and_learn_why(self):
         pool, https = [self.log_in() for _ in range(20)], self.open_https()
         self.assert_served(https)
-        redis_stranger, http_stranger = self.connect(self.node), self.open_https()
-        http_stranger.sendall(http_get("k"))
-        self.assertEqual(http_answer(http_stranger)[0], 401)
+        redis_intruder, http_intruder = self.connect(self.node), self.open_https()
+        http_intruder.sendall(http_get("k"))
+        self.assertEqual(http_answer(http_intruder)[0], 401)
         for port, count in (self.node.port, 1400), (self.node.redis_port, 4700):
-            strangers = [self.open(port, f"127.0.0.{1 + i % 200}") for i in range(count)]
-            wait_for("the node to close strangers", lambda: count_readable(strangers) > 600)
+            intruders = [self.open(port, f"127.0.0.{1 + i % 200}") for i in range(count)]
+            wait_for("the node to close unauthenticated clients", lambda: count_readable(intruders) > 600)
         self.assertEqual([client.call("PING") for client in pool], ["PONG"] * 20)
         self.assert_served(https)
-        self.assert_error(redis_stranger.read(), "ERR closing the connection: max number of clients reached: .* 2730")
+        self.assert_error(redis_intruder.read(), "ERR closing the connection: max number of clients reached: .* 2730")
         # This port gets an eighth of the descriptors, and a connection with TLS needs three.
         connections_max = min(1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 8 // 3)
-        self.assertRegex(str(http_answer(http_stranger)), f"429.*too many connections: .* {connections_max};")
+        self.assertRegex(str(http_answer(http_intruder)), f"429.*too many connections: .* {connections_max};")
         self.assertIn("too many connections", self.node.log())
         self.log_in()
 
-    def test_uploads_of_strangers_do_not_end_a_larger_one_of_a_user(self):
+    def test_uploads_of_unauthenticated_clients_do_not_end_a_larger_one_of_a_user(self):
         user, request = self.open_https(), http_get("k", self.token, padding=4 * MIB)
         user.sendall(request[:-1])
         for _ in range(30):

@@ -177,7 +177,7 @@ class KillTest(FailoverTest):
                 counters.wait_for_more()
         self.assert_nothing_lost(counters, wait_until_in_sync(*nodes))
 
-    def test_an_emptied_primary_passes_its_connections_on_while_it_refills(self):
+    def test_an_emptied_primary_forwards_its_connections_while_it_refills(self):
         a, b = self.start_hosts()
         values = [os.urandom(100_000) for _ in range(100)]
         self.connect(a).pipeline(*[("SET", f"k{i}", value) for i, value in enumerate(values)])

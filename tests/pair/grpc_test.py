@@ -280,7 +280,7 @@ class FailoverTest(WitnessTest):
             self.assertEqual(resumed.read_news(), ["lock"])
         self.assert_after_recovery(b, lock="B")
 
-    def test_a_passed_on_call_does_not_say_that_it_had_no_effect_if_the_primary_is_lost(self):
+    def test_a_forwarded_call_does_not_say_that_it_had_no_effect_if_the_primary_is_lost(self):
         a, b, _ = self.start_hosts("--failover-timeout", "4s")
         watch = self.enterContext(Watch(b))
         self.assertEqual(watch.read(), [])

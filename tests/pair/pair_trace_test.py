@@ -22,8 +22,8 @@ GOLDEN = pathlib.Path(__file__).with_name("pair_trace.golden")
 # After a cut, the tests have this long to send their writes.
 FAILOVER_TIMEOUT = "4s"
 # For each kind of receive, the kinds that can be its send.
-SENDS_OF = {"RECEIVE": {"SEND"}, "REQUEST": {"PASS_ON"}, "PEER_RESPONSE": {"RESPONSE", "REFUSAL"}}
-EVENTS = {"SEND", "RECEIVE", "WRITE", "PROGRESS", "REQUEST", "RESPONSE", "PASS_ON", "PEER_RESPONSE"}
+SENDS_OF = {"RECEIVE": {"SEND"}, "REQUEST": {"FORWARD"}, "PEER_RESPONSE": {"RESPONSE", "REFUSAL"}}
+EVENTS = {"SEND", "RECEIVE", "WRITE", "PROGRESS", "REQUEST", "RESPONSE", "FORWARD", "PEER_RESPONSE"}
 INCREMENT = {"key": "visits", "requestId": "first-visit"}
 
 
@@ -218,7 +218,7 @@ class PairTraceTest(ServerTest):
         next(messages)
         watch.shutdown(socket.SHUT_RDWR)
         list(messages)
-        self.of_b.wait_for("PASS_ON", detail="WatchRequest", keys=["y"], peer="A")
+        self.of_b.wait_for("FORWARD", detail="WatchRequest", keys=["y"], peer="A")
         self.of_a.wait_for("REQUEST", detail="WatchRequest", keys=["y"], peer="B")
         self.of_b.wait_for("PEER_RESPONSE", detail="WriteResponse", keys=["x", "y"], peer="A")
         self.of_b.wait_for("PEER_RESPONSE", detail="GetResponse", keys=["x"], peer="A")
@@ -232,7 +232,7 @@ class PairTraceTest(ServerTest):
     def test_a_request_with_a_counter_ahead_of_the_replica_is_no_event_there(self):
         ahead = int(self.b.post(KV + "Status")["clock"].get("counter", 0)) + 1000
         self.b.post(KV + "Put", key="x", value={"text": "1"}, clock={"counter": ahead})
-        self.of_b.wait_for("PASS_UNCHANGED", detail="PutRequest", keys=["x"], peer="A")
+        self.of_b.wait_for("FORWARD_UNCHANGED", detail="PutRequest", keys=["x"], peer="A")
         self.assertNotIn("peer", self.of_a.wait_for("REQUEST", detail="PutRequest (via B)", keys=["x"]))
         self.of_b.wait_for("PEER_RESPONSE", keys=["x"], peer="A")
         self.assert_each_receive_has_its_send()

@@ -336,11 +336,11 @@ class WithoutWitnessTest(DamageTest):
         self.assertTrue(self.assert_later_writes(a))
 
     def test_a_node_of_another_cluster_with_the_same_names_does_not_vouch(self):
-        (a, _), (_, stranger) = (self.enterContext(cluster("AB", kind=RedisNode)) for _ in range(2))
+        (a, _), (_, outsider) = (self.enterContext(cluster("AB", kind=RedisNode)) for _ in range(2))
         a.kill()
         (a.data / "CURRENT").unlink()
         (a.data / "PEERS").unlink()
-        a.options[a.options.index("--peers") + 1] = stranger.address
+        a.options[a.options.index("--peers") + 1] = outsider.address
         a.start()
         wait_for_log(a, "it belongs to the cluster with the id")
 

@@ -90,7 +90,7 @@ class PlainTextTest(ServerTest):
         for node in a, b:
             node.options.remove("--insecure")
             node.options += ["--peers", f"https://{a.address},https://{b.address}"]
-        listed, stranger = router.add_host(), router.add_host()
+        listed, outsider = router.add_host(), router.add_host()
         start(a, b)
         a.cli("health", "--wait", f"{TIMEOUT_S}s")
 
@@ -103,7 +103,7 @@ class PlainTextTest(ServerTest):
         for node, peer in (a, b), (b, a):
             for place, host in (node.place, "127.0.0.1"), (node.place, node.host), (listed, node.host):
                 self.assertEqual(ask(place, host, node.redis_port), "+OK")
-            (refusal,) = {ask(place, node.host, port, password) for place in (stranger, peer.place)
+            (refusal,) = {ask(place, node.host, port, password) for place in (outsider, peer.place)
                           for port in (node.redis_port, sentinel_port) for password in ("right", "wrong")}
             self.assertRegex(refusal, "^-DENIED .*rediss://.*--redis-plain-text-from")
             tls = ssl.create_default_context(cafile=node.data / "tls/ca.crt")

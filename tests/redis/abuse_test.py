@@ -246,4 +246,4 @@ class AbuseTest(ServerTest):
                 self.assertEqual(self.bystander.call("PING"), "PONG")
         for connection in idle.values():
             connection.close()
-        wait_for("the seats to be free", lambda: self.node.metric("lamppost_kv_redis_connections") == 1)
+        wait_for("the slots to be free", lambda: self.node.metric("lamppost_kv_redis_connections") == 1)

@@ -172,7 +172,7 @@ class CutTest(ServerTest):
         wait_until_converged([a, b])
         replies = []
         for node in a, b:
-            make_primary(node, [a, b])  # A replica would pass the reads on.
+            make_primary(node, [a, b])  # A replica would forward the reads.
             replies.append(self.connect(node).pipeline(*reads))
         self.assertEqual(*replies)
         return replies[0]

@@ -87,22 +87,22 @@ class FullTest(TlsPairTest):
         self.assertEqual(worker.read(), [b"jobs", b"mail"])
 
         replica.stop()
-        wait_for("the worker's seat", lambda: self.connect(primary).call("PING") == "PONG")
+        wait_for("the worker's slot", lambda: self.connect(primary).call("PING") == "PONG")
         replica.start()
         self.assertIs(wait_until_in_sync(*nodes), primary)
         self.assertTrue(Node.is_ready(primary), "/healthz answers")
         self.assertEqual(replica.call("PING"), FULL)
         self.assertEqual({client.call("PING") for client in silent}, {"PONG"})
 
-    def test_only_strangers_lose_their_seats(self):
+    def test_only_unauthenticated_clients_lose_their_slots(self):
         self.certify(self.tls)
         nodes = primary, replica = self.start_tls_pair("--memory-bytes-max", "192MiB")
-        operator, worker, stranger = self.log_in(primary), self.connect(replica, self.context()), self.connect(replica)
+        operator, worker, intruder = self.log_in(primary), self.connect(replica, self.context()), self.connect(replica)
         worker.send(encode("BRPOP", "jobs", 0))
-        self.assert_error(stranger.call("PING"), "NOAUTH")
+        self.assert_error(intruder.call("PING"), "NOAUTH")
         self.wait_for_clients(operator, 3)
         users = [self.log_in(primary) for _ in range(self.CLIENTS_MAX - 2)]
-        self.assert_error(stranger.read(), "ERR .*max number of clients reached")
+        self.assert_error(intruder.read(), "ERR .*max number of clients reached")
         for node in nodes:
             for tls in None, self.context():
                 self.assertEqual(self.connect(node, tls).call("AUTH", self.token()), FULL)
@@ -110,7 +110,7 @@ class FullTest(TlsPairTest):
         self.assertEqual(worker.read(), [b"jobs", b"mail"])
         self.assertEqual({client.call("PING") for client in users}, {"PONG"})
 
-    def test_commands_that_need_no_password_secure_no_seat_at_a_replica(self):
+    def test_commands_that_need_no_password_secure_no_slot_at_a_replica(self):
         self.certify(self.tls)
         nodes = _, replica = self.start_tls_pair()
         replica.stop()

@@ -478,7 +478,7 @@ class AccessTest(ServerTest):
             self.assert_error(replies[3], "NOAUTH ")
         self.assertNotIn(token, node.log())
 
-    def test_a_stranger_cannot_send_large_requests(self):
+    def test_an_unauthenticated_client_cannot_send_large_requests(self):
         node = self.start_protected()
         for data in b"*11\r\n", b"*2\r\n$4\r\nAUTH\r\n$20000\r\n":
             client = self.connect(node)

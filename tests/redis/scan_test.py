@@ -72,7 +72,7 @@ class CursorTest(ServerTest):
             self.assertCountEqual(found + self.scan([node.call], words, cursor), expected)
 
     def test_a_node_that_cannot_place_a_cursor_misses_no_key(self):
-        client, stranger = self.connect(self.start_node()), self.connect(self.start_node())
+        client, outsider = self.connect(self.start_node()), self.connect(self.start_node())
         keys = fill(client, 30)
         cursor, found = client.call("SCAN", 0)
         client.call("DEL", keys.pop(len(found)))
@@ -80,9 +80,9 @@ class CursorTest(ServerTest):
         # As after a fail-over, once the first page and the key of the cursor are deleted and collected.
         rest = keys[len(found):]
         for database in 0, 1:
-            stranger.pipeline(("SELECT", database), *[("SET", key, 1) for key in rest])
+            outsider.pipeline(("SELECT", database), *[("SET", key, 1) for key in rest])
             for unknown in cursor, 17, 2**64 - 1:
-                self.assertEqual(self.scan([stranger.call], ["SCAN"], unknown), rest)
+                self.assertEqual(self.scan([outsider.call], ["SCAN"], unknown), rest)
 
 
 class TurnTest(ServerTest):

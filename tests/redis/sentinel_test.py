@@ -55,14 +55,14 @@ class OneNodeTest(ServerTest):
                          [b"name", b"cache", b"ip", b"a.example", b"port", b"7000"])
         self.assertEqual(client.call(*ASK), [b"a.example", b"7000"])
 
-    def test_a_stranger_gets_no_data_and_no_message_can_be_forged(self):
+    def test_an_unauthenticated_client_gets_no_data_and_no_message_can_be_forged(self):
         access = self.folder() / "access"
         token = PROGRAMS.run("secret", "user", access, "app", "read,write").strip()
-        stranger = self.start_sentinel("--access-file", access)
+        intruder = self.start_sentinel("--access-file", access)
         listener, user = self.sentinel(), self.connect(self.node)
         listener.call("PSUBSCRIBE", "*")
-        self.assertEqual(stranger.pipeline("AUTH wrong", ("AUTH", token)), ["OK", "OK"])
-        for reply in stranger.pipeline("GET a", "PUBLISH +switch-master forged", "CLIENT LIST", "MONITOR"):
+        self.assertEqual(intruder.pipeline("AUTH wrong", ("AUTH", token)), ["OK", "OK"])
+        for reply in intruder.pipeline("GET a", "PUBLISH +switch-master forged", "CLIENT LIST", "MONITOR"):
             self.assert_error(reply, f"ERR unknown command .* the Redis port is 127.0.0.1:{self.node.redis_port}")
         self.assertEqual(user.pipeline(("AUTH", token), "SET a 1", "PUBLISH +switch-master forged"), ["OK", "OK", 0])
         listener.send(encode("PING"))
@@ -96,9 +96,9 @@ class OneNodeTest(ServerTest):
 
     def test_its_clients_give_way_to_those_of_the_redis_port(self):
         self.start_sentinel("--memory-bytes-max", "128MiB")
-        seats = int(self.connect(self.node).call("CONFIG", "GET", "maxclients")[1])
-        strangers = [self.sentinel() for _ in range(seats)]
-        self.assertEqual(strangers[-1].call("PING"), "PONG")
+        slots = int(self.connect(self.node).call("CONFIG", "GET", "maxclients")[1])
+        intruders = [self.sentinel() for _ in range(slots)]
+        self.assertEqual(intruders[-1].call("PING"), "PONG")
         self.assertEqual(self.connect(self.node).call("PING"), "PONG")
 
     def test_wrong_options_are_explained(self):

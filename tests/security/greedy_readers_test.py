@@ -281,7 +281,7 @@ def huge_requests_over_grpc():
         [GrpcAttack(KV + "Status", field(15, b"") * (15 * MIB), 1)]
 
 
-def huge_requests_of_strangers():
+def huge_requests_of_unauthenticated_clients():
     return [GrpcAttack(path, field(15, b"") * (15 * MIB), 1, logs_in=False) for path in [
         "/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch", KV + "Get",
         "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"]]
@@ -299,7 +299,7 @@ REDIS_KINDS = [huge_subscriptions, subscriptions_that_end_at_once, lists_of_chan
                waits_for_replicas, scans, logins, unread_replies, unfinished_requests]
 GRPC_KINDS = [reads_over_http, huge_requests_over_http, large_gets_over_grpc, gets_of_many_fields_over_grpc,
               small_gets_over_grpc, scans_over_grpc, statuses_over_grpc, watches_over_grpc, sessions_over_grpc,
-              huge_requests_over_grpc, huge_requests_of_strangers]
+              huge_requests_over_grpc, huge_requests_of_unauthenticated_clients]
 
 
 def mixture(kinds):

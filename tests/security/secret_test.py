@@ -93,7 +93,7 @@ class SecretPairTest(ServerTest):
             client.call("AUTH", self.token)
             return info(client)
 
-    def assert_replica_passes_a_write_on(self):
+    def assert_replica_forwards_a_write(self):
         """Repeats the write only while the replica says that it has no link."""
         def put():
             answer = put_once(self.replica, self.token)
@@ -179,7 +179,7 @@ class YearsTest(SecretPairTest):
             clock.advance(400 * DAY_S)
             for server in self.servers:
                 wait_for("a renewal", lambda: server.metric(NOT_AFTER) > clock.now())
-            self.assert_replica_passes_a_write_on()
+            self.assert_replica_forwards_a_write()
             # After a restart, the replica has no connection for calls, and checks its certificate at other moments.
             self.replica.stop()
             self.replica.start()
@@ -227,13 +227,13 @@ class ReplacementTest(SecretPairTest):
 
     def test_a_new_secret_fails_no_later_call_at_the_replica(self):
         self.start_servers()
-        self.assert_replica_passes_a_write_on()
+        self.assert_replica_forwards_a_write()
         new = new_secret()
         for secrets in new + self.secret, new:
             for server in self.servers:
                 self.replace(server, secrets)
         self.wait_for_protection()
-        self.assert_replica_passes_a_write_on()
+        self.assert_replica_forwards_a_write()
 
     def test_recorded_certificates_do_not_help_a_removed_secret(self):
         def shown_by(server):

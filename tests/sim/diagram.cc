@@ -101,9 +101,8 @@ void DiagramRecorder::OnStopped(NodeIndex node, Loss loss, size_t lost) {
   machines_[node].arrived.clear();
   machines_[node].taken.clear();
   machines_[node].proposed.clear();
-  AddOfProcess(
-      node, loss == Loss::kNothing ? Event::Kind::kStop : Event::Kind::kCrash,
-      loss == Loss::kPower ? absl::StrCat("power failure; ", lost, " unflushed batches are lost") : "");
+  AddOfProcess(node, loss == Loss::kNothing ? Event::Kind::kStop : Event::Kind::kCrash,
+               loss == Loss::kPower ? absl::StrCat("power failure; ", lost, " dirty batches are lost") : "");
 }
 
 void DiagramRecorder::OnDiskExchanged(NodeIndex node) {

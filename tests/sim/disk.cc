@@ -141,10 +141,10 @@ absl::Status Disk::Commit(const kv::WriteBatch& batch, kv::Durability durability
     return status;
   }
   if (is_durable) {
-    first_unflushed_ += unflushed_.size();
-    unflushed_.clear();
+    first_dirty_ += dirty_.size();
+    dirty_.clear();
   } else {
-    unflushed_.push_back(std::move(undo));
+    dirty_.push_back(std::move(undo));
   }
   for (const kv::WriteBatch::Operation& operation : batch.operations()) {
     if (!damaged_.empty()) damaged_.erase({static_cast<char>(operation.space), operation.key});
@@ -153,35 +153,34 @@ absl::Status Disk::Commit(const kv::WriteBatch& batch, kv::Durability durability
   return absl::OkStatus();
 }
 
-absl::Status Disk::Flush() {
-  return FlushUpTo(FlushMark());
+absl::Status Disk::Fsync() {
+  return FsyncUpTo(FsyncMark());
 }
 
-absl::Status Disk::FlushUpTo(uint64_t mark) {
+absl::Status Disk::FsyncUpTo(uint64_t mark) {
   if (write_failed_ || std::exchange(failure_, Failure::kNone) != Failure::kNone) {
     write_failed_ = true;
     return WriteFailed(absl::StatusCode::kUnavailable, "fsync failed");
   }
-  for (; first_unflushed_ < mark && !unflushed_.empty(); ++first_unflushed_) unflushed_.pop_front();
+  for (; first_dirty_ < mark && !dirty_.empty(); ++first_dirty_) dirty_.pop_front();
   return absl::OkStatus();
 }
 
 void Disk::LosePower(size_t count) {
-  LAMPPOST_CHECK(count <= unflushed_.size(), "a power failure can lose only unflushed batches");
+  LAMPPOST_CHECK(count <= dirty_.size(), "a power failure can lose only dirty batches");
   for (; count > 0; --count) {
-    LAMPPOST_CHECK(content_.Commit(unflushed_.back(), kv::Durability::kSync).ok(),
-                   "an undo batch was rejected");
-    unflushed_.pop_back();
+    LAMPPOST_CHECK(content_.Commit(dirty_.back(), kv::Durability::kSync).ok(), "an undo batch was rejected");
+    dirty_.pop_back();
   }
-  first_unflushed_ += unflushed_.size();
-  unflushed_.clear();
+  first_dirty_ += dirty_.size();
+  dirty_.clear();
   is_latest_ = false;
 }
 
 void Disk::AbortCommit(bool is_latest) {
-  LAMPPOST_CHECK(!unflushed_.empty() && content_.Commit(unflushed_.back(), kv::Durability::kSync).ok(),
+  LAMPPOST_CHECK(!dirty_.empty() && content_.Commit(dirty_.back(), kv::Durability::kSync).ok(),
                  "the latest batch can be taken back");
-  unflushed_.pop_back();
+  dirty_.pop_back();
   is_latest_ = is_latest;
 }
 
@@ -211,7 +210,7 @@ std::unique_ptr<Disk> Disk::Copy() const {
 
 std::unique_ptr<Disk> Disk::DurableCopy() const {
   std::unique_ptr<Disk> copy = Copy();
-  for (auto undo = unflushed_.rbegin(); undo != unflushed_.rend(); ++undo) {
+  for (auto undo = dirty_.rbegin(); undo != dirty_.rend(); ++undo) {
     LAMPPOST_CHECK(copy->Commit(*undo, kv::Durability::kSync).ok(), "an undo batch was rejected");
   }
   return copy;

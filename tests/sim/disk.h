@@ -1,6 +1,6 @@
 // The simulated disk of a node, with the guarantees of fsync and the failures of real disks.
 //
-// A batch that is committed with kInterval stays in the page cache until the next flush. It survives the end
+// A batch that is committed with kInterval stays in the page cache until the next fsync. It survives the end
 // of the process, but not a power failure. A commit with kSync also makes all earlier batches durable. A
 // power failure removes whole batches, the latest first.
 //
@@ -42,27 +42,27 @@ class Disk : public kv::Storage {
   // Returns another reader of a snapshot of undamaged(). Like Snapshot, it fails at damaged records.
   std::unique_ptr<kv::StoreReader> ReaderOf(std::shared_ptr<const kv::StoreReader> snapshot) const;
   absl::Status Commit(const kv::WriteBatch& batch, kv::Durability durability) override;
-  absl::Status Flush() override;
+  absl::Status Fsync() override;
   void MarkLatest() override { is_latest_ = true; }
   void UnmarkLatest() override { is_latest_ = false; }
   // Whether MarkLatest has been called since then, and since the machine last lost power.
   bool IsLatest() const { return is_latest_; }
 
-  // For a flush that takes time: get a mark at the beginning, and call FlushUpTo at the end. Only batches
+  // For an fsync that takes time: get a mark at the beginning, and call FsyncUpTo at the end. Only batches
   // that were committed before the mark become durable.
-  uint64_t FlushMark() const { return first_unflushed_ + unflushed_.size(); }
-  absl::Status FlushUpTo(uint64_t mark);
-  bool IsFlushedUpTo(uint64_t mark) const { return mark <= first_unflushed_; }
+  uint64_t FsyncMark() const { return first_dirty_ + dirty_.size(); }
+  absl::Status FsyncUpTo(uint64_t mark);
+  bool IsFsyncedUpTo(uint64_t mark) const { return mark <= first_dirty_; }
 
-  // Makes the next commit or flush fail.
+  // Makes the next commit or fsync fail.
   void FailNext(Failure failure) { failure_ = failure; }
   bool IsFailing() const { return failure_ != Failure::kNone; }
 
   // The number of batches that violated the rules of a store (storage.h).
   uint64_t batches_rejected() const { return batches_rejected_; }
   // The number of batches that a power failure could remove.
-  size_t unflushed() const { return unflushed_.size(); }
-  // Simulates a power failure. The last `count` unflushed batches are lost, and the others become durable.
+  size_t dirty() const { return dirty_.size(); }
+  // Simulates a power failure. The last `count` dirty batches are lost, and the others become durable.
   void LosePower(size_t count);
   // Takes back the latest batch, as if the process had ended before its commit. is_latest: as of that moment.
   void AbortCommit(bool is_latest);
@@ -91,8 +91,8 @@ class Disk : public kv::Storage {
   kv::WriteBatch UndoOf(const kv::WriteBatch& batch) const;
 
   kv::MemoryStorage content_;
-  std::deque<kv::WriteBatch> unflushed_;  // The undo batch of each unflushed batch, oldest first.
-  uint64_t first_unflushed_ = 0;          // The number of the oldest unflushed batch.
+  std::deque<kv::WriteBatch> dirty_;  // The undo batch of each dirty batch, oldest first.
+  uint64_t first_dirty_ = 0;          // The number of the oldest dirty batch.
   Failure failure_ = Failure::kNone;
   bool write_failed_ = false;
   bool is_latest_ = false;

@@ -26,7 +26,7 @@ bool ExpectFailure(World* world, const Strike& strike) {
 
 bool FailSync(World* world, const Strike& strike) {
   if (!ExpectFailure(world, strike)) return false;
-  world->node(strike.node)->FailNextFlush();
+  world->node(strike.node)->FailNextFsync();
   return true;
 }
 
@@ -56,7 +56,7 @@ bool SlowDisk(World* world, const Strike& strike) {
   if (strike.amount % 2 == 0) {
     world->node(strike.node)->SlowDisk(extra_us);
   } else {
-    world->node(strike.node)->SlowFlushes(extra_us);
+    world->node(strike.node)->SlowFsyncs(extra_us);
   }
   world->scheduler()->AfterMs(strike.for_ms, [world, strike] { world->node(strike.node)->SlowDisk(0); });
   return true;

@@ -288,11 +288,11 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
     view.proposed.erase(proposed);
   }
   if (!output.batch.empty()) {
-    view.unflushed.emplace_back();
+    view.dirty.emplace_back();
     for (const Stored& stored : stored_) {
-      view.unflushed.back().emplace_back(stored.key, stored.version.timestamp);
+      view.dirty.back().emplace_back(stored.key, stored.version.timestamp);
     }
-    for (const Removed& removed : removed_) view.unflushed.back().emplace_back(removed.key, std::nullopt);
+    for (const Removed& removed : removed_) view.dirty.back().emplace_back(removed.key, std::nullopt);
   }
 }
 
@@ -331,14 +331,14 @@ void Facts::Remove(NodeIndex node, const std::string& key) {
   removed_.push_back(removed);
 }
 
-void Facts::OnFlushed(NodeIndex node) {
+void Facts::OnFsynced(NodeIndex node) {
   View& view = views_[node];
-  while (view.unflushed.size() > this->node(node).disk().unflushed()) {
-    for (auto& [key, timestamp] : view.unflushed.front()) {
+  while (view.dirty.size() > this->node(node).disk().dirty()) {
+    for (auto& [key, timestamp] : view.dirty.front()) {
       if (timestamp) view.durable[key] = *timestamp;
       if (!timestamp) view.durable.erase(key);
     }
-    view.unflushed.pop_front();
+    view.dirty.pop_front();
   }
 }
 
@@ -375,16 +375,16 @@ void Facts::Rebuild(NodeIndex node) {
   }
   FindUnreportedCollections(node, found);
   view.current = std::move(found);
-  view.unflushed.clear();
-  if (disk.unflushed() == 0) {
+  view.dirty.clear();
+  if (disk.dirty() == 0) {
     view.durable = view.current;
     return;
   }
   // It is not known which batch contained which version, so the last batch counts as having written all of
   // them.
-  view.unflushed.resize(disk.unflushed());
-  for (const auto& [key, timestamp] : view.durable) view.unflushed.back().emplace_back(key, std::nullopt);
-  for (const auto& [key, timestamp] : view.current) view.unflushed.back().emplace_back(key, timestamp);
+  view.dirty.resize(disk.dirty());
+  for (const auto& [key, timestamp] : view.durable) view.dirty.back().emplace_back(key, std::nullopt);
+  for (const auto& [key, timestamp] : view.current) view.dirty.back().emplace_back(key, timestamp);
 }
 
 // Whether other nodes accept data from this node. A spare is a member once another node has recorded it.
@@ -397,7 +397,7 @@ bool Facts::IsMemberForOthers(NodeIndex node) const {
 }
 
 // A write still exists if a member has it as the version of its keys, or if its version vector covers it.
-// With kSync, only flushed data counts, because a later power failure is not recorded as a loss.
+// With kSync, only fsynced data counts, because a later power failure is not recorded as a loss.
 void Facts::RecordDataLoss(NodeIndex node) {
   const bool is_sync = plan_.durability == kv::Durability::kSync;
   history::DiskLoss loss;
@@ -408,8 +408,8 @@ void Facts::RecordDataLoss(NodeIndex node) {
     if (!IsMemberForOthers(other)) continue;
     members.push_back(is_sync ? &DurablyHeldBy(other) : &HeldBy(other));
     const Disk& disk = this->node(other).disk();
-    const std::unique_ptr<Disk> flushed = is_sync && disk.unflushed() > 0 ? disk.DurableCopy() : nullptr;
-    const auto bytes = (flushed ? *flushed : disk).Get(kv::Space::kMeta, kv::kStateKey);
+    const std::unique_ptr<Disk> fsynced = is_sync && disk.dirty() > 0 ? disk.DurableCopy() : nullptr;
+    const auto bytes = (fsynced ? *fsynced : disk).Get(kv::Space::kMeta, kv::kStateKey);
     if (!bytes.ok() || !*bytes) continue;
     const absl::StatusOr<kv::State> state = kv::DecodeState(**bytes);
     if (state.ok()) loss.kept.RaiseAll(state->version_vector);

@@ -153,7 +153,7 @@ class Facts : public TimedObserver {
   // All writes by key, in the order in which they were made.
   const std::map<std::string, std::vector<const Write*>>& changes() const { return changes_; }
 
-  // Return the versions that the node holds after its latest commit, and after its latest flush.
+  // Return the versions that the node holds after its latest commit, and after its latest fsync.
   const Holding& HeldBy(NodeIndex node) const { return views_[node].current; }
   const Holding& DurablyHeldBy(NodeIndex node) const { return views_[node].durable; }
   bool Holds(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
@@ -268,7 +268,7 @@ class Facts : public TimedObserver {
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReleased(NodeIndex node) override;
-  void OnFlushed(NodeIndex node) override;
+  void OnFsynced(NodeIndex node) override;
   void OnUndo(NodeIndex node, const std::string& key, const std::optional<Timestamp>& earlier) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnClaim(NodeIndex node, bool is_granted) override { views_[node].has_claim = is_granted; }
@@ -305,8 +305,8 @@ class Facts : public TimedObserver {
     Holding current;
     Holding durable;
     Holding expected;  // The versions that must still exist after a restart.
-    // The changes of each unflushed batch. Unset: the key was removed.
-    std::deque<std::vector<std::pair<std::string, std::optional<Timestamp>>>> unflushed;
+    // The changes of each dirty batch. Unset: the key was removed.
+    std::deque<std::vector<std::pair<std::string, std::optional<Timestamp>>>> dirty;
     std::map<kv::ProposalId, Proposed> proposed;  // Not answered yet.
     std::vector<Merge> merges;                    // Of the group that is being formed.
     std::map<std::string, KeyState::Ptr> merged;

@@ -117,7 +117,7 @@ bool Kill(World* world, const Strike& strike) {
 }
 
 bool LosePowerNow(World* world, const Strike& strike) {
-  if (!world->node(strike.node)->IsUp() || world->node(strike.node)->disk()->unflushed() == 0) return false;
+  if (!world->node(strike.node)->IsUp() || world->node(strike.node)->disk()->dirty() == 0) return false;
   world->Struck(strike.fault);
   world->Note(absl::StrCat("the power of ", NodeId(strike.node), " fails"));
   world->Kill(strike.node, Loss::kPower, strike.for_ms);
@@ -135,19 +135,19 @@ bool BlackOutNow(World* world, const Strike& strike) {
   return true;
 }
 
-// With kSync, a batch is unflushed only for a moment. So the disks of the nodes in [first, end) become slow
+// With kSync, a batch is dirty only for a moment. So the disks of the nodes in [first, end) become slow
 // and get writes shortly before the power fails.
-bool FailDuringFlushes(World* world, const Strike& strike, NodeIndex first, NodeIndex end,
-                       bool (*fail)(World*, const Strike&)) {
+bool FailDuringFsyncs(World* world, const Strike& strike, NodeIndex first, NodeIndex end,
+                      bool (*fail)(World*, const Strike&)) {
   if (world->plan().durability == kv::Durability::kInterval) return fail(world, strike);
   const uint64_t delay_us =
       world->plan().latency_max_us + world->plan().commit_max_us + world->random()->Below(200'000);
   for (NodeIndex node = first; node < end; ++node) {
-    world->node(node)->SlowFlushes(world->random()->Between(delay_us / 2, 3 * delay_us));
+    world->node(node)->SlowFsyncs(world->random()->Between(delay_us / 2, 3 * delay_us));
     world->CauseCommit(node);
   }
   world->scheduler()->After(delay_us, [=] {
-    for (NodeIndex node = first; node < end; ++node) world->node(node)->SlowFlushes(0);
+    for (NodeIndex node = first; node < end; ++node) world->node(node)->SlowFsyncs(0);
     if (!world->IsHealed()) fail(world, strike);
   });
   return true;
@@ -155,11 +155,11 @@ bool FailDuringFlushes(World* world, const Strike& strike, NodeIndex first, Node
 
 bool LosePower(World* world, const Strike& strike) {
   return world->node(strike.node)->IsUp() &&
-         FailDuringFlushes(world, strike, strike.node, strike.node + 1, LosePowerNow);
+         FailDuringFsyncs(world, strike, strike.node, strike.node + 1, LosePowerNow);
 }
 
 bool BlackOut(World* world, const Strike& strike) {
-  return FailDuringFlushes(world, strike, 0, world->plan().nodes, BlackOutNow);
+  return FailDuringFsyncs(world, strike, 0, world->plan().nodes, BlackOutNow);
 }
 
 bool Arm(World* world, const Strike& strike, Step step, Loss loss) {

@@ -46,7 +46,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"last-arrival-wins", {"I3"}},
       {"ack-before-fsync", {"I5", "outputs"}},
       {"output-before-reservation", {"I1", "outputs"}},
-      {"later-flush-trusted", {"outputs"}},
+      {"later-fsync-trusted", {"outputs"}},
       {"failed-commit-ignored", {"I13"}, kCluster, "commit_fails.plan"},
       {"vector-before-data", {"I5"}},
       {"tombstone-by-age", {"I7"}, kCluster, "old_put_meets_a_tombstone.plan"},

@@ -5,7 +5,7 @@
 // breaks if it loses a message. Datagrams may be lost, duplicated, reordered or very late. During a cut, a
 // stream holds its messages until the cut ends or the link is given up, like TCP. Datagrams are lost.
 //
-// A pair also has *plain* streams for heartbeats and for the calls that a replica passes on, and datagrams to
+// A pair also has *plain* streams for heartbeats and for the calls that a replica forwards, and datagrams to
 // and from its witness. These carry actions instead of packets.
 //
 // The server's LinkFaults decides the faults of the links, with one instance for each sending node.

@@ -174,14 +174,14 @@ void Node::Crash(Loss loss, Notice notice) {
   if (!IsUp()) return;
   if (in_flight_) env_.observer->OnAbandoned(index_, *std::exchange(in_flight_, nullptr));
   if (port_) std::exchange(port_, nullptr)->CloseAll();
-  ended_flushes_.clear();
+  ended_fsyncs_.clear();
   unreleased_.clear();
   view_.reset();
   readiness_ = kv::Readiness::kStarting;
   replicator_ = nullptr;
   node_.reset();
   ++process_;
-  serving_ = paused_ = stopping_ = ending_ = is_flush_failing_ = false;
+  serving_ = paused_ = stopping_ = ending_ = is_fsync_failing_ = false;
   trap_.reset();
   held_.clear();
   inputs_.clear();
@@ -200,7 +200,7 @@ void Node::Crash(Loss loss, Notice notice) {
   is_in_command_ = is_kept_alive_ = is_leaving_ = false;
   size_t lost = 0;
   if (loss == Loss::kPower) {
-    lost = random_.Below(disk_->unflushed() + 1);
+    lost = random_.Below(disk_->dirty() + 1);
     disk_->LosePower(lost);
   }
   env_.observer->OnStopped(index_, loss, lost);
@@ -258,10 +258,10 @@ void Node::RunHeld() {
   }
 }
 
-// The kernel goes on with a flush while the process is paused.
+// The kernel goes on with an fsync while the process is paused.
 void Node::WhenRunning(Thread thread, Action action) {
   if (!IsUp()) return;
-  if (hangs_[static_cast<size_t>(thread)] == 0 && (!paused_ || thread == Thread::kFlushes)) return action();
+  if (hangs_[static_cast<size_t>(thread)] == 0 && (!paused_ || thread == Thread::kFsyncs)) return action();
   held_.emplace_back(thread, std::move(action));
 }
 

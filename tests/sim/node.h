@@ -1,7 +1,7 @@
 // A simulated node: a process with the production RawNode, its disk, and its links.
 //
 // It is the node's host in virtual time. Inputs wait while a group is being committed, but not during its
-// flush. The RawNode decides when the group is *released*: its messages and replies leave, and the clients of
+// fsync. The RawNode decides when the group is *released*: its messages and replies leave, and the clients of
 // a cluster read its data. At a pair, clients read the committed data, and their replies wait in the Port.
 //
 // Not thread-safe.
@@ -36,7 +36,7 @@
 namespace lamppost::sim {
 
 // The threads of a process. A fault can make each of them hang alone.
-enum class Thread { kDriver, kLinks, kPort, kFlushes };
+enum class Thread { kDriver, kLinks, kPort, kFsyncs };
 
 class Node : public Endpoint {
  public:
@@ -71,7 +71,7 @@ class Node : public Endpoint {
 
   // Starts the process. Its first group may wait for the wall clock. Errors are as for Replicator::Open.
   absl::Status Start();
-  // Ends the process immediately, if there is one. With kPower, a random number of unflushed batches is lost.
+  // Ends the process immediately, if there is one. With kPower, a random number of dirty batches is lost.
   void Crash(Loss loss, Notice notice);
   // Shuts the process down, as after SIGTERM. Returns immediately. A node of a pair first hands over, and
   // the queued inputs are completed.
@@ -87,13 +87,13 @@ class Node : public Endpoint {
   void DieAt(Step step, Loss loss) {
     SetTrap(step, [this, loss] { EndByItself(loss); });
   }
-  // Makes the next flush fail, which ends the process. Until then, later flushes report success without an
+  // Makes the next fsync fail, which ends the process. Until then, later fsyncs report success without an
   // effect, because the kernel reports the error only once.
-  void FailNextFlush() { fails_next_flush_ = true; }
-  // Cancels DieAt and FailNextFlush.
+  void FailNextFsync() { fails_next_fsync_ = true; }
+  // Cancels DieAt and FailNextFsync.
   void Disarm() {
     trap_.reset();
-    fails_next_flush_ = false;
+    fails_next_fsync_ = false;
   }
   bool IsUp() const { return replicator_ != nullptr; }
   // Whether the first group is released. Only then does the server open its port.
@@ -125,9 +125,9 @@ class Node : public Endpoint {
   uint64_t group_unix_ms() const { return group_unix_us_ / 1000; }
   // Sets the speed of the monotonic clock, in percent.
   void RunTimeAt(uint64_t percent);
-  // Delays each commit and flush by this time, or only each flush. 0 ends the delay.
-  void SlowDisk(uint64_t extra_us) { slow_commit_us_ = slow_flush_us_ = extra_us; }
-  void SlowFlushes(uint64_t extra_us) { slow_flush_us_ = extra_us; }
+  // Delays each commit and fsync by this time, or only each fsync. 0 ends the delay.
+  void SlowDisk(uint64_t extra_us) { slow_commit_us_ = slow_fsync_us_ = extra_us; }
+  void SlowFsyncs(uint64_t extra_us) { slow_fsync_us_ = extra_us; }
   // Leaves the disk only room for the exempt writes. std::nullopt ends this.
   void SetDiskFull(std::optional<kv::Exempt> exempt);
   // Whether the latest group was told that the disk is short, or even full.
@@ -158,7 +158,7 @@ class Node : public Endpoint {
   // The state of a node of a pair. All except the first four REQUIRE IsUp().
   Node* peer() const { return (*env_.nodes)[1 - index_].get(); }
   const kv::VersionVector& committed_writes() const { return committed_writes_; }
-  const kv::VersionVector& flushed_writes() const { return flushed_writes_; }
+  const kv::VersionVector& fsynced_writes() const { return fsynced_writes_; }
   bool HasUndoLog() const;
   const kv::Failover& failover() const { return *node_->failover(); }
   const kv::ElectionState& state() const { return failover().state(); }
@@ -260,7 +260,7 @@ class Node : public Endpoint {
   void SendReplies(const std::vector<kv::Reply>& replies);
   void PollLinks();
   void PollLink(kv::PeerIndex peer, uint64_t now_ms);
-  void BeginFlush(uint64_t commit);
+  void BeginFsync(uint64_t commit);
   void EndByItself(Loss loss);
 
   // A node of a pair (node_pair.cc).
@@ -292,21 +292,21 @@ class Node : public Endpoint {
   uint64_t time_percent_ = 100;
   uint64_t time_changed_us_ = 0;  // When the speed last changed.
   uint64_t slow_commit_us_ = 0;
-  uint64_t slow_flush_us_ = 0;
-  bool fails_next_flush_ = false;
+  uint64_t slow_fsync_us_ = 0;
+  bool fails_next_fsync_ = false;
   std::optional<kv::Exempt> full_disk_;
   bool is_disk_short_ = false;
   std::string witness_url_;
   kv::VersionVector committed_writes_;
-  kv::VersionVector flushed_writes_;
+  kv::VersionVector fsynced_writes_;
   uint64_t undo_crashes_ = 0;
   std::optional<uint64_t> undo_resumes_ms_;
 
   // The state of the process.
   std::unique_ptr<kv::RawNode> node_;
   const kv::Replicator* replicator_ = nullptr;  // Its view.
-  std::vector<uint64_t> ended_flushes_;         // Not reported to the pipeline yet.
-  bool is_flush_failing_ = false;
+  std::vector<uint64_t> ended_fsyncs_;          // Not reported to the pipeline yet.
+  bool is_fsync_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;
   std::optional<View> view_;
   kv::Readiness readiness_ = kv::Readiness::kStarting;  // Of the data that clients read.

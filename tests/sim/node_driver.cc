@@ -1,4 +1,4 @@
-// The host of a simulated node: gives its groups, commits and flushes their time, and sends their output.
+// The host of a simulated node: gives its groups, commits and fsyncs their time, and sends their output.
 #include <algorithm>
 #include <utility>
 
@@ -9,10 +9,10 @@
 namespace lamppost::sim {
 namespace {
 
-// A commit takes this fraction of the time of a flush, so that flushes overlap and groups still get large.
-constexpr uint64_t kCommitsPerFlush = 3;
+// A commit takes this fraction of the time of an fsync, so that fsyncs overlap and groups still get large.
+constexpr uint64_t kCommitsPerFsync = 3;
 // A disk retries for this time before it reports an error.
-constexpr uint64_t kFailingFlushUs = 200'000;
+constexpr uint64_t kFailingFsyncUs = 200'000;
 
 }  // namespace
 
@@ -116,7 +116,7 @@ void Node::BeginCommit() {
   if (is_stuck) stuck_since_ms_ = NodeMs();
   if (port_) KeepAliveDuringGroup();
   const uint64_t commit_us =
-      random_.Between(plan_.commit_min_us, plan_.commit_max_us) / kCommitsPerFlush + slow_commit_us_;
+      random_.Between(plan_.commit_min_us, plan_.commit_max_us) / kCommitsPerFsync + slow_commit_us_;
   After(commit_us + 1000 * long_ms, Thread::kDriver, [this] { FinishGroup(); });
 }
 
@@ -154,12 +154,12 @@ void Node::FinishGroup() {
   WhenRunning(Thread::kDriver, [this] { AdvancePipeline(); });
 }
 
-// Runs between groups: after each commit, and when a flush ends.
+// Runs between groups: after each commit, and when an fsync ends.
 void Node::AdvancePipeline() {
-  bool needs_group = !ended_flushes_.empty() && !replicator_->held_replies().empty();
-  for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
+  bool needs_group = !ended_fsyncs_.empty() && !replicator_->held_replies().empty();
+  for (const uint64_t commit : std::exchange(ended_fsyncs_, {})) node_->EndFsync(commit);
   kv::RawNode::Ready ready = node_->TakeReady();
-  if (ready.flush) BeginFlush(*ready.flush);
+  if (ready.fsync) BeginFsync(*ready.fsync);
   const bool has_written = ReleaseGroups();
   if (has_written && Trapped(Step::kBeforeSend)) return;
   SendMessages(std::move(ready.sendable.messages));
@@ -185,7 +185,7 @@ void Node::AdvancePipeline() {
 
 bool Node::ReleaseGroups() {
   bool has_written = false;
-  for (; !unreleased_.empty() && unreleased_.front().awaited <= node_->pipeline().flushed();
+  for (; !unreleased_.empty() && unreleased_.front().awaited <= node_->pipeline().fsynced();
        unreleased_.pop_front()) {
     UnreleasedGroup& group = unreleased_.front();
     has_written |= group.view.has_value();
@@ -235,19 +235,19 @@ void Node::SendReplies(const std::vector<kv::Reply>& replies) {
   }
 }
 
-// Each flush draws its own duration, so a later one may end first.
-void Node::BeginFlush(uint64_t commit) {
-  const bool fails = std::exchange(fails_next_flush_, false);
-  is_flush_failing_ |= fails;
-  const uint64_t mark = is_flush_failing_ ? 0 : disk_->FlushMark();
-  const uint64_t flush_us =
-      fails ? kFailingFlushUs : random_.Between(plan_.commit_min_us, plan_.commit_max_us) + slow_flush_us_;
-  After(flush_us, Thread::kFlushes, [this, commit, mark, fails, writes = committed_writes_] {
-    if (fails || !disk_->FlushUpTo(mark).ok()) return EndByItself(Loss::kProcess);
-    if (mark != 0) flushed_writes_.RaiseAll(writes);
-    env_.observer->OnFlushed(index_);
+// Each fsync draws its own duration, so a later one may end first.
+void Node::BeginFsync(uint64_t commit) {
+  const bool fails = std::exchange(fails_next_fsync_, false);
+  is_fsync_failing_ |= fails;
+  const uint64_t mark = is_fsync_failing_ ? 0 : disk_->FsyncMark();
+  const uint64_t fsync_us =
+      fails ? kFailingFsyncUs : random_.Between(plan_.commit_min_us, plan_.commit_max_us) + slow_fsync_us_;
+  After(fsync_us, Thread::kFsyncs, [this, commit, mark, fails, writes = committed_writes_] {
+    if (fails || !disk_->FsyncUpTo(mark).ok()) return EndByItself(Loss::kProcess);
+    if (mark != 0) fsynced_writes_.RaiseAll(writes);
+    env_.observer->OnFsynced(index_);
     WhenRunning(Thread::kDriver, [this, commit] {
-      ended_flushes_.push_back(commit);
+      ended_fsyncs_.push_back(commit);
       if (!in_flight_ && !is_in_command_) AdvancePipeline();
     });
   });

@@ -83,7 +83,7 @@ void Node::KeepAliveDuringGroup() {
     is_kept_alive_ = false;
     if (!node_->IsInGroup()) return;
     KeepAliveDuringGroup();
-    for (const uint64_t commit : std::exchange(ended_flushes_, {})) node_->EndFlush(commit);
+    for (const uint64_t commit : std::exchange(ended_fsyncs_, {})) node_->EndFsync(commit);
     std::optional<kv::Failover::Liveness> liveness =
         node_->KeepAlive({stuck_since_ms_.value_or(NodeMs())}, [this] { FeedFailover(); });
     if (!liveness) return;

@@ -14,7 +14,7 @@
 namespace lamppost::sim {
 
 // What a process loses when it ends: nothing in an orderly shutdown, its memory in a crash, and also the
-// unflushed batches in a power failure.
+// dirty batches in a power failure.
 enum class Loss { kNothing, kProcess, kPower };
 
 // Something that happens to a message on its way. The nodes do not notice it.
@@ -43,7 +43,7 @@ class Observer {
 
   // A process has opened its store and is about to run its first group.
   virtual void OnStarted(NodeIndex) {}
-  // A process has ended. With kPower, `lost` unflushed batches are gone.
+  // A process has ended. With kPower, `lost` dirty batches are gone.
   virtual void OnStopped(NodeIndex, Loss, size_t /*lost*/) {}
   // A node that is down has got another disk.
   virtual void OnDiskExchanged(NodeIndex) {}
@@ -89,8 +89,8 @@ class Observer {
   virtual void OnCommitFailed(NodeIndex, const kv::Output&) {}
   // A node continues although the disk has rejected its batch.
   virtual void OnSentAfterFailure(NodeIndex) {}
-  // Everything that was committed when the flush began is on stable storage.
-  virtual void OnFlushed(NodeIndex) {}
+  // Everything that was committed when the fsync began is on stable storage.
+  virtual void OnFsynced(NodeIndex) {}
 
   // A node has read keys for a client. At a pair, the reply may still have to wait.
   virtual void OnRead(NodeIndex, const Request&, const Reply&) {}

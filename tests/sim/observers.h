@@ -68,7 +68,7 @@ class Observers : public Observer {
     Tell(&Observer::OnCommitFailed, node, output);
   }
   void OnSentAfterFailure(NodeIndex node) override { Tell(&Observer::OnSentAfterFailure, node); }
-  void OnFlushed(NodeIndex node) override { Tell(&Observer::OnFlushed, node); }
+  void OnFsynced(NodeIndex node) override { Tell(&Observer::OnFsynced, node); }
   void OnRead(NodeIndex node, const Request& request, const Reply& reply) override {
     Tell(&Observer::OnRead, node, request, reply);
   }

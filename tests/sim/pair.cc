@@ -335,7 +335,7 @@ void Pair::ExpectAnyService(uint64_t limit_ms, uint64_t slow_ms) {
 }
 
 void Pair::AwaitService(const std::vector<Node*>& nodes, uint64_t limit_ms, uint64_t slow_ms) {
-  // A small window holds one transaction, so each one ahead of the probe needs a slow flush of its own.
+  // A small window holds one transaction, so each one ahead of the probe needs a slow fsync of its own.
   const uint64_t end_ms = limit_ms + (plan_.window_bytes <= kSmallWindowBytes ? 2 * slow_ms : slow_ms);
   const auto probe = std::make_shared<Probe>();
   for (const Node* const node : nodes) {

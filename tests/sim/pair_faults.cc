@@ -94,10 +94,10 @@ struct Scene {
     After(slow_ms, [set] { set(0); });
     pair->LastsFor(slow_ms + delay_ms);
   }
-  void SlowFlushes(Node* node, uint64_t flush_ms, uint64_t slow_ms) const {
-    node->SlowFlushes(1000 * flush_ms);
-    After(slow_ms, [node] { node->SlowFlushes(0); });
-    pair->LastsFor(slow_ms + flush_ms);
+  void SlowFsyncs(Node* node, uint64_t fsync_ms, uint64_t slow_ms) const {
+    node->SlowFsyncs(1000 * fsync_ms);
+    After(slow_ms, [node] { node->SlowFsyncs(0); });
+    pair->LastsFor(slow_ms + fsync_ms);
   }
 
   World* const world;
@@ -124,7 +124,7 @@ bool AsInCluster(World* world, const Strike& strike) {
 
 // ---- Processes
 
-// The fault may first have to cause a commit, or slow a flush.
+// The fault may first have to cause a commit, or slow an fsync.
 bool FailNode(World* world, const Strike& strike) {
   const Scene scene(world, strike);
   scene.pair->LastsFor(strike.for_ms + 1000);
@@ -231,37 +231,37 @@ void GreedyReaders(const Scene& scene) {
 
 // ---- Disks
 
-// A hybrid clock outruns its reservation during a slow flush. While gRPC calls wait for further counters,
-// the driver runs only one group for each flush. A request then waits for up to six flushes: for the one in
+// A hybrid clock outruns its reservation during a slow fsync. While gRPC calls wait for further counters,
+// the driver runs only one group for each fsync. A request then waits for up to six fsyncs: for the one in
 // progress, for its counters, for its turn, for its commit, for the replica's answer to be read, and for the
 // group that reads it.
-uint64_t SlowMsOf(const Plan& plan, uint64_t flush_ms) {
-  return plan.hybrid_nodes == 0 ? kSlowMs : std::max(kSlowMs, 6 * flush_ms);
+uint64_t SlowMsOf(const Plan& plan, uint64_t fsync_ms) {
+  return plan.hybrid_nodes == 0 ? kSlowMs : std::max(kSlowMs, 6 * fsync_ms);
 }
 
-void SlowFlushesAtOne(const Scene& scene) {
-  const uint64_t flush_ms = scene.random->Pick<uint64_t>({100, 300, 700, 1500, 1900, 3000});
-  const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
+void SlowFsyncsAtOne(const Scene& scene) {
+  const uint64_t fsync_ms = scene.random->Pick<uint64_t>({100, 300, 700, 1500, 1900, 3000});
+  const uint64_t slow_ms = SlowMsOf(scene.plan, fsync_ms);
   scene.pair->ExpectSteadyPrimary(scene.other);
   scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs(), slow_ms);
-  scene.SlowFlushes(scene.victim, flush_ms,
-                    scene.IsVariant(50) ? scene.plan.FailOverMs() + slow_ms : scene.for_ms);
+  scene.SlowFsyncs(scene.victim, fsync_ms,
+                   scene.IsVariant(50) ? scene.plan.FailOverMs() + slow_ms : scene.for_ms);
 }
 
-void SlowFlushesAtBoth(const Scene& scene) {
-  const uint64_t flush_ms = scene.random->Pick<uint64_t>({300, 700, 1500});
-  const uint64_t slow_ms = SlowMsOf(scene.plan, flush_ms);
+void SlowFsyncsAtBoth(const Scene& scene) {
+  const uint64_t fsync_ms = scene.random->Pick<uint64_t>({300, 700, 1500});
+  const uint64_t slow_ms = SlowMsOf(scene.plan, fsync_ms);
   scene.pair->ExpectService({scene.victim, scene.other}, scene.plan.FailOverMs(), slow_ms);
   for (Node* node : {scene.victim, scene.other})
-    scene.SlowFlushes(node, flush_ms, scene.plan.FailOverMs() + slow_ms);
+    scene.SlowFsyncs(node, fsync_ms, scene.plan.FailOverMs() + slow_ms);
 }
 
-// With interval, the node serves as usual until its next flush has stalled.
+// With interval, the node serves as usual until its next fsync has stalled.
 void StuckDisk(const Scene& scene) {
   scene.pair->ExpectSteadyPrimary(scene.other);
   if (scene.plan.durability == kv::Durability::kSync)
     scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs());
-  scene.victim->Hang(Thread::kFlushes, 1000 * (kStallMs + scene.for_ms));
+  scene.victim->Hang(Thread::kFsyncs, 1000 * (kStallMs + scene.for_ms));
   scene.world->CauseCommit(scene.victim->index());
   scene.pair->LastsFor(kStallMs + scene.for_ms);
 }
@@ -460,7 +460,7 @@ void RestartInCut(const Scene& scene) {
   const uint64_t cut_ms = scene.for_ms + scene.plan.FailOverMs();
   const uint64_t kill_ms = delay_ms + scene.random->Below(scene.random->Pick<uint64_t>({200, 200, cut_ms}));
   const bool loses_power = scene.plan.durability == kv::Durability::kSync && scene.IsVariant(50);
-  if (loses_power) scene.victim->Hang(Thread::kFlushes, 1000 * (delay_ms + 300));
+  if (loses_power) scene.victim->Hang(Thread::kFsyncs, 1000 * (delay_ms + 300));
   scene.After(delay_ms, [=] {
     scene.CutPair(cut_ms);
     if (scene.random->Percent(70))
@@ -606,8 +606,8 @@ const std::vector<PairFault>& PairFaults() {
       {"restart-in-long-step", 2, kMild, Always<RestartInLongStep>},
       {"stuck-commit", 1, kMild, Always<StuckCommit>},
       {"greedy-readers", 1, kMild, Always<GreedyReaders>},
-      {"slow-flushes", 2, kMild, Always<SlowFlushesAtOne>},
-      {"slow-flushes-at-both", 1, kMild, Always<SlowFlushesAtBoth>},
+      {"slow-fsyncs", 2, kMild, Always<SlowFsyncsAtOne>},
+      {"slow-fsyncs-at-both", 1, kMild, Always<SlowFsyncsAtBoth>},
       {"stuck-disk", 1, kMild, Always<StuckDisk>},
       {"slow-link", 2, kMild, Always<SlowLinkOfPair>},
       {"broken-links", 6, kMild, Always<Disturb<true>>},

@@ -9,9 +9,9 @@ namespace lamppost::sim {
 
 using RouteKind = kv::Route::Kind;
 
-void Port::Accept(Request request, Send send, bool is_passed_on) {
+void Port::Accept(Request request, Send send, bool is_forwarded) {
   const uint64_t id = request.call = next_id_++;
-  calls_[id] = {std::move(request), std::move(send), is_passed_on};
+  calls_[id] = {std::move(request), std::move(send), is_forwarded};
   if (node_->stopping_) return Fail(id, kv::NoPrimary("is shutting down"));
   node_->WhenRunning(Thread::kPort, [this, id] { Advance(id); });
 }
@@ -23,7 +23,7 @@ void Port::Hold(const Request& request, Reply reply, const kv::KeySet& keys) {
   it->second.request.proposal.id = request.proposal.id;
   it->second.reply = std::move(reply);
   it->second.commit_number = node_->published_->CommitNumberFor(keys);
-  it->second.flush = request.is_redis || !request.IsWrite() ? 0 : node_->node_->pipeline().awaited();
+  it->second.fsync = request.is_redis || !request.IsWrite() ? 0 : node_->node_->pipeline().awaited();
   node_->WhenRunning(Thread::kPort, [this, id = request.call] { Advance(id); });
 }
 
@@ -50,7 +50,7 @@ void Port::Update() {
 
 // The end of a tunnel tells the replica by itself.
 void Port::CloseAll() {
-  std::erase_if(calls_, [](const auto& each) { return each.second.is_passed_on; });
+  std::erase_if(calls_, [](const auto& each) { return each.second.is_forwarded; });
   while (!calls_.empty()) Fail(calls_.begin()->first, kv::PrimaryLost("the process has ended"));
 }
 
@@ -60,11 +60,11 @@ void Port::Advance(uint64_t id) {
   Call& call = it->second;
   const kv::Route& route = node_->route();
   if (call.route_version.value_or(route.version) != route.version ||
-      (call.is_passed_on && route.peer_id.empty()))
+      (call.is_forwarded && route.peer_id.empty()))
     return Fail(id, kv::PrimaryLost("the route has changed"));
   if (node_->is_in_command_ && !call.request.is_redis) return;
   if (!call.route_version) return Begin(&call);
-  if (!call.reply || call.flush > node_->node_->pipeline().flushed() ||
+  if (!call.reply || call.fsync > node_->node_->pipeline().fsynced() ||
       !node_->published_->MaySend(route.version, call.commit_number, node_->NodeMs()))
     return;
   node_->Stamp(call.request, &*call.reply);
@@ -79,11 +79,11 @@ void Port::Begin(Call* call) {
   if (call->request.is_redis && (route.kind == RouteKind::kWait || route.kind == RouteKind::kDrain)) return;
   call->route_version = route.version;
   if (route.kind == RouteKind::kExecute) return node_->Serve(call->request);
-  if (route.kind == RouteKind::kTunnel && !call->is_passed_on) return PassOn(call);
+  if (route.kind == RouteKind::kTunnel && !call->is_forwarded) return Forward(call);
   Fail(id, kv::NoPrimary("may not serve"));
 }
 
-void Port::PassOn(Call* call) {
+void Port::Forward(Call* call) {
   Network* const network = node_->env_.network;
   Node* const primary = node_->peer();
   const uint64_t id = call->request.call;
@@ -99,7 +99,7 @@ void Port::PassOn(Call* call) {
     network->Post(link, Network::Way::kBack, [=, this] { return_here([=, this] { End(id, reply); }); });
   };
   network->Post(link, Network::Way::kForth, [=, request = call->request] {
-    if (primary->IsUp()) primary->port_->Accept(request, send_back, /*is_passed_on=*/true);
+    if (primary->IsUp()) primary->port_->Accept(request, send_back, /*is_forwarded=*/true);
   });
 }
 

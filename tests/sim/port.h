@@ -23,8 +23,8 @@ class Port {
 
   explicit Port(Node* node) : node_(node) {}
 
-  // Runs the request, passes it on or refuses it, as the route says. `send` runs at most once.
-  void Accept(Request request, Send send, bool is_passed_on = false);
+  // Runs the request, forwards it or refuses it, as the route says. `send` runs at most once.
+  void Accept(Request request, Send send, bool is_forwarded = false);
   // Takes the node's reply, which leaves once the writes of these keys are confirmed.
   void Hold(const Request& request, Reply reply, const kv::KeySet& keys);
   // The version of the route in which the request was admitted; 0 if its connection has closed.
@@ -37,17 +37,17 @@ class Port {
   struct Call {
     Request request;
     Send send;
-    bool is_passed_on = false;
+    bool is_forwarded = false;
     std::optional<uint64_t> route_version = {};  // Unset while it waits.
     kv::LinkId tunnel = 0;
     std::optional<Reply> reply = {};
     uint64_t commit_number = 0;  // These two are what the reply waits for.
-    uint64_t flush = 0;
+    uint64_t fsync = 0;
   };
 
   void Advance(uint64_t id);
   void Begin(Call* call);
-  void PassOn(Call* call);
+  void Forward(Call* call);
   void End(uint64_t id, Reply reply);
   void Fail(uint64_t id, absl::Status why);
 

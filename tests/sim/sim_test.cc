@@ -114,29 +114,29 @@ class DiskTest : public ::testing::Test {
   Disk disk_;
 };
 
-TEST_F(DiskTest, LosesTheLatestUnflushedWritesOnPowerFailure) {
+TEST_F(DiskTest, LosesTheLatestDirtyWritesOnPowerFailure) {
   ASSERT_TRUE(Put("k", "1", kv::Durability::kSync).ok());
   ASSERT_TRUE(Put("k", "2", kv::Durability::kInterval).ok());
   ASSERT_TRUE(Put("k", "3", kv::Durability::kInterval).ok());
   ASSERT_TRUE(Put("j", "3", kv::Durability::kInterval).ok());
-  EXPECT_EQ(disk_.unflushed(), 3u);
+  EXPECT_EQ(disk_.dirty(), 3u);
   disk_.LosePower(2);
   EXPECT_EQ(Get("k"), "2");
   EXPECT_EQ(Get("j"), "absent");
-  EXPECT_EQ(disk_.unflushed(), 0u) << "after a power failure, the remaining batches are durable";
+  EXPECT_EQ(disk_.dirty(), 0u) << "after a power failure, the remaining batches are durable";
 }
 
-TEST_F(DiskTest, FlushesOnlyWritesUpToTheMark) {
+TEST_F(DiskTest, FsyncsOnlyWritesUpToTheMark) {
   ASSERT_TRUE(Put("k", "1", kv::Durability::kInterval).ok());
-  const uint64_t mark = disk_.FlushMark();
+  const uint64_t mark = disk_.FsyncMark();
   ASSERT_TRUE(Put("k", "2", kv::Durability::kInterval).ok());
-  ASSERT_TRUE(disk_.FlushUpTo(mark).ok());
-  EXPECT_EQ(disk_.unflushed(), 1u);
+  ASSERT_TRUE(disk_.FsyncUpTo(mark).ok());
+  EXPECT_EQ(disk_.dirty(), 1u);
   disk_.LosePower(1);
   EXPECT_EQ(Get("k"), "1");
 }
 
-TEST_F(DiskTest, ExcludesUnflushedWritesFromADurableCopy) {
+TEST_F(DiskTest, ExcludesDirtyWritesFromADurableCopy) {
   ASSERT_TRUE(Put("k", "1", kv::Durability::kSync).ok());
   ASSERT_TRUE(Put("k", "2", kv::Durability::kInterval).ok());
   EXPECT_EQ(**disk_.Copy()->Get(kv::Space::kData, "k"), "2");
@@ -147,14 +147,14 @@ TEST_F(DiskTest, ExcludesUnflushedWritesFromADurableCopy) {
 TEST_F(DiskTest, MakesEarlierWritesDurableWithASynchronousCommit) {
   ASSERT_TRUE(Put("k", "1", kv::Durability::kInterval).ok());
   ASSERT_TRUE(Put("j", "1", kv::Durability::kSync).ok());
-  EXPECT_EQ(disk_.unflushed(), 0u);
+  EXPECT_EQ(disk_.dirty(), 0u);
 }
 
 TEST_F(DiskTest, RejectsWritesAfterAFailureUntilARestart) {
   disk_.FailNext(Disk::Failure::kWritten);
   EXPECT_FALSE(Put("k", "1", kv::Durability::kSync).ok());
   EXPECT_EQ(Get("k"), "1") << "the batch must be in the page cache";
-  EXPECT_EQ(disk_.unflushed(), 1u) << "the batch must not count as durable";
+  EXPECT_EQ(disk_.dirty(), 1u) << "the batch must not count as durable";
   EXPECT_FALSE(Put("k", "2", kv::Durability::kSync).ok());
   disk_.Restarted();
   disk_.FailNext(Disk::Failure::kNotWritten);

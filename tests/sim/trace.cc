@@ -73,7 +73,7 @@ void TraceText::OnStarted(NodeIndex node) {
 
 void TraceText::OnStopped(NodeIndex node, Loss loss, size_t lost) {
   Line(absl::StrCat(NodeId(node), " is down",
-                    loss == Loss::kPower ? absl::StrCat(", ", lost, " unflushed batches lost") : ""));
+                    loss == Loss::kPower ? absl::StrCat(", ", lost, " dirty batches lost") : ""));
 }
 
 void TraceText::OnSent(const Packet& packet) {

@@ -58,13 +58,13 @@ class Disk:
         finally:
             (self._folder / "failure").unlink()
 
-    def discard_unflushed(self, files):
+    def discard_dirty_pages(self, files):
         """Cuts each file back to the bytes that an fsync has covered."""
         lines = (self._folder / "lengths").read_text().splitlines()
         # The greatest length counts, because the fsyncs of two threads can end in any order.
-        flushed = dict(sorted(tuple(map(int, line.split())) for line in lines))
+        fsynced = dict(sorted(tuple(map(int, line.split())) for line in lines))
         for path in files:
-            os.truncate(path, min(path.stat().st_size, flushed.get(path.stat().st_ino, 0)))
+            os.truncate(path, min(path.stat().st_size, fsynced.get(path.stat().st_ino, 0)))
 
     def _lock_new_gate(self):
         path = self._folder / "new_gate"

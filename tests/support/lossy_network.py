@@ -83,7 +83,7 @@ class LossyNetwork(contextlib.ExitStack):
         hang_up(server)
 
     def _pass_answers(self, server, client, node, loses_answer):
-        """Passes on frames of HTTP/2. An answer begins with a frame of headers."""
+        """Forwards frames of HTTP/2. An answer begins with a frame of headers."""
         with server.makefile("rb") as frames:
             while len(head := frames.read(9)) == 9:
                 if head[3] == HEADERS and loses_answer.is_set():

@@ -49,7 +49,7 @@ class ThreadsTest : public ::testing::Test {
     settings.replicator.incarnation_wait_ms = 0;
     settings.replicator.chunk_bytes = 256;  // Many reads for the reader.
     settings.replicator.durability = stores_.size() % 2 == 0 ? Durability::kSync : Durability::kInterval;
-    settings.replicator.flush_interval_ms = 5;
+    settings.replicator.fsync_interval_ms = 5;
     settings.driver.group_inputs_max = 7;  // A batch spans several groups.
     TestNode* const node = &nodes_.emplace_back(settings, stores_.back().get());
     RunUntil([&] { return node->driver()->readiness() == Readiness::kReady; });

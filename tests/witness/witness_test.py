@@ -35,8 +35,8 @@ def send_transaction(client, *commands):
     client.send(b"".join(encode(*command.split()) for command in ["MULTI", *commands, "EXEC"]))
 
 
-def discard_unflushed(disk, node):
-    disk.discard_unflushed(path for path in node.data.rglob("*") if path.is_file() and path.name != "LOG_END")
+def discard_dirty_pages(disk, node):
+    disk.discard_dirty_pages(path for path in node.data.rglob("*") if path.is_file() and path.name != "LOG_END")
 
 
 def restart(server):
@@ -207,7 +207,7 @@ class FurtherHistoryTest(WitnessTest):
         disk = Disk(self.folder())
         a, _, _ = self.start_hosts(environment_of_a=disk.environment)
         self.let_a_serve_alone_and_die(DataNode.kill)
-        discard_unflushed(disk, a)
+        discard_dirty_pages(disk, a)
         a.start()
         self.wait_until_served(a, "from its start until the node serves alone", 5)
         self.assertEqual(a.call("GET", "lock"), b"A")
@@ -271,7 +271,7 @@ class FurtherHistoryTest(WitnessTest):
             wait_for("B to have the transaction", lambda: b.own_value("y") == "130")
             for node in b, a:
                 node.cut_power()
-        discard_unflushed(disk, a)
+        discard_dirty_pages(disk, a)
         a.start()
         self.assert_stays_refused(a, "is about other data")
         self.assertEqual(a.own_value("y"), "100")

@@ -49,18 +49,18 @@ int PortOf(const std::string& address) {
 }
 
 // Suppose that the port of C has always been closed. Its peer A then knows C only as an address that never
-// answers, and rejects C's messages as those of a stranger. Returns A's entry for that address, or null.
+// answers, and rejects C's messages as those of a non-member. Returns A's entry for that address, or null.
 //
 // An entry with another port belongs to a member that has never started. Among several entries, one that C
 // lists as a peer comes last, although a node may list itself.
 const kv::v1::PeerStatus* FindUnidentifiedEntry(const NodeStatus& c, const kv::v1::StatusResponse& a) {
   const auto& peers_of_c = c.result.response.peers();
-  const bool is_stranger = absl::c_any_of(peers_of_c, [&](const kv::v1::PeerStatus& peer) {
+  const bool is_outsider = absl::c_any_of(peers_of_c, [&](const kv::v1::PeerStatus& peer) {
     return peer.node_id() == a.node_id() && peer.refusal() == kv::v1::SYNC_REFUSAL_UNKNOWN_MEMBER;
   });
   const kv::v1::PeerStatus* best = nullptr;
   for (const kv::v1::PeerStatus& entry : a.peers()) {
-    if (!is_stranger || !entry.node_id().empty() || PortOf(entry.address()) != PortOf(c.address)) continue;
+    if (!is_outsider || !entry.node_id().empty() || PortOf(entry.address()) != PortOf(c.address)) continue;
     if (std::ranges::count(peers_of_c, entry.address(), &kv::v1::PeerStatus::address) == 0) return &entry;
     best = &entry;
   }
@@ -150,7 +150,7 @@ class ClusterPicture {
 
 // | a member that   | serves if it    | and, in a pair, if                 |
 // | has answered    | accepts writes  | it names itself as the primary     |
-// | has not         | seems fit       | a peer passes its clients on to it |
+// | has not         | seems fit       | a peer forwards its clients to it |
 bool IsServing(const ClusterPicture& cluster, const std::string& name) {
   const kv::v1::StatusResponse* const own = cluster.AnswerOf(name);
   if (own != nullptr) {
@@ -302,7 +302,7 @@ class FindingSearch {
     FindGivenUpMembers();
     FindLostMembers();
     FindCuts();
-    FindStrangers();
+    FindOutsiders();
     ForEachAnswer(&FindingSearch::FindStart);
     FindDifferences();
     ForEachAnswer(&FindingSearch::FindSilentWitness);
@@ -534,7 +534,7 @@ class FindingSearch {
   }
 
   // The caller has listed nodes of different clusters, or a node lacks --peers.
-  void FindStrangers() {
+  void FindOutsiders() {
     for (const kv::v1::StatusResponse* status : cluster_.answers()) {
       NodeNames unknown = cluster_.members();
       unknown.erase(status->node_id());

@@ -39,7 +39,7 @@ struct Verdict {
   std::string sentence;
   std::vector<Finding> findings;  // The most urgent first.
   // The ids of the nodes that run the application's commands, and of those whose clients wait for a
-  // primary. A replica that passes its clients on is in neither list.
+  // primary. A replica that forwards its clients is in neither list.
   std::vector<std::string> serving;
   std::vector<std::string> waiting;
 };

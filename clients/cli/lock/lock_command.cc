@@ -34,7 +34,7 @@ constexpr int kExitCannotRun = 126;
 constexpr int kExitNotFound = 127;
 constexpr int kExitBySignal = 128;
 
-// Receives the signals that the lock command passes on. Create it before any thread that does not block them.
+// Receives the signals that the lock command forwards. Create it before any thread that does not block them.
 class SignalQueue {
  public:
   SignalQueue() {

@@ -157,7 +157,7 @@ void ProcessGroup::Update() {
 // | the program stops                         | then                                     |
 // | to use the terminal, which this group has | Resume gives it the terminal.            |
 // | by SIGSTOP, and lacks the terminal        | Its sender will continue it.             |
-// | by a SIGTSTP that this process passed on  | This process stops.                      |
+// | by a SIGTSTP that this process forwarded  | This process stops.                      |
 // | otherwise                                 | The group of this process stops, so that |
 // |                                           | the shell notices it also in a script.   |
 void ProcessGroup::OnStop(int signal) {

@@ -23,7 +23,7 @@ class ProcessGroup {
  public:
   ProcessGroup() = default;
   // Kills the rest of the group, and takes the terminal back. If Ctrl-C has reached only the program,
-  // passes it on to the group of this process, such as a script.
+  // forwards it to the group of this process, such as a script.
   ~ProcessGroup();
   ProcessGroup(const ProcessGroup&) = delete;
   ProcessGroup& operator=(const ProcessGroup&) = delete;

@@ -77,7 +77,7 @@ Origin ReadableStore::Owner() const {
 }
 
 std::map<std::string, std::string> ReadableStore::RecordsBeforeUnconfirmed(uint64_t kept_counter) const {
-  return kv::UndoLog::EarlierRecords(undo_records_, std::max(kept_counter, state_.final_redis_counter));
+  return kv::UndoLog::EarlierRecords(undo_records_, std::max(kept_counter, state_.final_undoable_counter));
 }
 
 std::optional<uint64_t> ReadableStore::Missing(uint64_t stored, uint64_t readable) const {

@@ -76,18 +76,18 @@ std::optional<kv::Version> RescuePlan::WithoutUnconfirmed(const std::string& sto
                                                           kv::Version version) {
   const kv::State& state = store_->state();
   const Timestamp& write = version.timestamp;
-  const bool is_final = write.counter <= state.final_redis_counter || write.counter > state.max_write;
+  const bool is_final = write.counter <= state.final_undoable_counter || write.counter > state.max_write;
   if (is_final || kv::IsSystemKey(stored_key) || KeepsUnconfirmed()) return version;
   if (!earlier_records_) {
-    const std::optional<Timestamp> latest = LatestBeyond(state.redis_writes, node_.version_vector);
+    const std::optional<Timestamp> latest = LatestBeyond(state.undoable_writes, node_.version_vector);
     earlier_records_ =
         store_->RecordsBeforeUnconfirmed(latest ? node_.version_vector.At(latest->origin) : UINT64_MAX);
   }
   const auto earlier = earlier_records_->find(stored_key);
   if (earlier == earlier_records_->end()) {
     const bool has_earlier_writes =
-        CappedAt(state.final_redis_counter, state.redis_writes).IsCoveredBy(node_.version_vector);
-    if (!store_->has_latest_state() || !state.redis_writes.Covers(write) || !has_earlier_writes)
+        CappedAt(state.final_undoable_counter, state.undoable_writes).IsCoveredBy(node_.version_vector);
+    if (!store_->has_latest_state() || !state.undoable_writes.Covers(write) || !has_earlier_writes)
       return version;
   }
   result_.shortcomings.unconfirmed.emplace(kv::OwnerOf(stored_key));

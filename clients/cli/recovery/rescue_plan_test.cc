@@ -19,8 +19,8 @@ class RescuePlanTest : public ::testing::Test {
   RescuePlanTest() {
     state_.incarnation = a_.incarnation;
     state_.version_vector = {{a_, 20}, {node_.origin, 1}};
-    state_.redis_writes = {{a_, 20}};
-    state_.max_write = state_.final_redis_counter = 20;
+    state_.undoable_writes = {{a_, 20}};
+    state_.max_write = state_.final_undoable_counter = 20;
   }
 
   kv::Version At(uint64_t counter, std::string text = "") const {
@@ -35,7 +35,7 @@ class RescuePlanTest : public ::testing::Test {
   }
   // Gives the key the unconfirmed value 102, after the acknowledged value 101.
   void WriteUnconfirmed() {
-    state_.final_redis_counter = 15;
+    state_.final_undoable_counter = 15;
     kv::UndoLog log;
     log.AddWrite("id", 20, RecordOf(At(15, "101")));
     log.WriteTo(&meta_);

@@ -270,8 +270,8 @@ bool AwaitGroup(ProcessGroup* group, absl::Duration timeout, absl::FunctionRef<b
 
 // Runs the command that gets the backup. Returns what has gone wrong, or an empty text. The guard stops a
 // copy that goes to the node's own disk, as it does if the other disk is not mounted.
-std::string PassOn(const std::string& command, const std::string& file, int64_t timeout_ms,
-                   DiskGuard* guard) {
+std::string RunBackupCommand(const std::string& command, const std::string& file, int64_t timeout_ms,
+                             DiskGuard* guard) {
   const bool names_file = absl::StrContains(command, "$1") || absl::StrContains(command, "${1") ||
                           absl::StrContains(command, "$@");
   sigset_t of_terminal, before;
@@ -323,7 +323,7 @@ int Rotate(Context* context, const std::filesystem::path& folder) {
   for (const std::string& old : kv::SurplusBackups(folder, saved.facts.header.node_id, file, keep))
     std::filesystem::remove(old, ignored);
   if (arguments.command.empty()) return kExitDone;
-  const std::string problem = PassOn(arguments.command, file, *timeout_ms, &guard);
+  const std::string problem = RunBackupCommand(arguments.command, file, *timeout_ms, &guard);
   if (problem.empty()) return kExitDone;
   // The command can contain a password.
   return context->Report(absl::FailedPreconditionError(absl::StrCat(

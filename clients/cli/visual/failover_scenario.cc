@@ -73,7 +73,7 @@ class FailoverPlay {
   }
 
   absl::Status LoseAnswer() {
-    const auto attempt = Attempt(replica_, "increment", ", which passes the call on to " + primary_.node_id);
+    const auto attempt = Attempt(replica_, "increment", ", which forwards the call to " + primary_.node_id);
     if (attempt.ok()) return ScenarioRunner::UnexpectedResult("the increment was answered during the cut");
     if (ErrorReason(attempt.status) == reasons::kNoPrimary) return TooSlow();
     if (ErrorReason(attempt.status) != reasons::kPrimaryLost) return attempt.status;

@@ -55,9 +55,9 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced,
   const std::string& peer = traced.peer();
   const std::string& detail = traced.detail();
   switch (traced.kind()) {
-    case kv::v1::TRACE_EVENT_KIND_PASS_UNCHANGED:
+    case kv::v1::TRACE_EVENT_KIND_FORWARD_UNCHANGED:
       return PairNote{
-          "pass", absl::StrCat("passes a client's ", detail, " on to ", peer, ", with the client's counter")};
+          "pass", absl::StrCat("forwards a client's ", detail, " to ", peer, ", with the client's counter")};
     case kv::v1::TRACE_EVENT_KIND_REFUSAL:
       return PairNote{"refusal",
                       absl::StrCat("refuses a call ", peer.empty() ? "of a client" : "from " + peer,
@@ -88,9 +88,9 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced,
 
 // Turns the event of a call into one end of a message, if the other end is the peer.
 void ConnectCall(const kv::v1::TraceEvent& traced, diagram::Event* event) {
-  const bool is_pass = traced.kind() == kv::v1::TRACE_EVENT_KIND_PASS_ON;
-  if (is_pass) event->client_counter = traced.sent_counter();
-  if (is_pass || traced.kind() == kv::v1::TRACE_EVENT_KIND_RESPONSE) {
+  const bool is_forward = traced.kind() == kv::v1::TRACE_EVENT_KIND_FORWARD;
+  if (is_forward) event->client_counter = traced.sent_counter();
+  if (is_forward || traced.kind() == kv::v1::TRACE_EVENT_KIND_RESPONSE) {
     event->kind = diagram::Event::Kind::kSend;
     event->message = {event->node, traced.peer(), traced.counter()};
   } else {
@@ -101,7 +101,7 @@ void ConnectCall(const kv::v1::TraceEvent& traced, diagram::Event* event) {
 
 bool IsOfCall(kv::v1::TraceEventKind kind) {
   return kind == kv::v1::TRACE_EVENT_KIND_REQUEST || kind == kv::v1::TRACE_EVENT_KIND_RESPONSE ||
-         kind == kv::v1::TRACE_EVENT_KIND_PASS_ON || kind == kv::v1::TRACE_EVENT_KIND_PEER_RESPONSE;
+         kind == kv::v1::TRACE_EVENT_KIND_FORWARD || kind == kv::v1::TRACE_EVENT_KIND_PEER_RESPONSE;
 }
 
 }  // namespace

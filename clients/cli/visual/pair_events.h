@@ -1,5 +1,5 @@
 // Turns the trace events that only the nodes of a pair report into events of a diagram. A call that the
-// replica passes on becomes a message, and each step of a fail-over becomes a note in words. Pure.
+// replica forwards becomes a message, and each step of a fail-over becomes a note in words. Pure.
 #ifndef LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
 #define LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
 

@@ -42,16 +42,16 @@ class PairEventsTest : public ::testing::Test {
   TraceRecorder recorder_{std::vector<DirectoryEntry>{{"A", {}}, {"B", {}}}};
 };
 
-TEST_F(PairEventsTest, ACallThatIsPassedOnIsTwoMessages) {
+TEST_F(PairEventsTest, ACallThatIsForwardedIsTwoMessages) {
   const std::string call = " keys: 'x' request_id: '0123456789abcdef@node-6bb5d237' detail: ";
-  Report('B', "A", "PASS_ON", 8, "peer: 'A' sent_counter: 7 previous_counter: 2" + call + "'PutRequest'");
+  Report('B', "A", "FORWARD", 8, "peer: 'A' sent_counter: 7 previous_counter: 2" + call + "'PutRequest'");
   Report('A', "A", "REQUEST", 9, "peer: 'B' sent_counter: 8" + call + "'PutRequest'");
   Report('A', "A", "RESPONSE", 10, "peer: 'B'" + call + "'PutResponse'");
   Report('B', "A", "PEER_RESPONSE", 11, "peer: 'A' sent_counter: 10" + call + "'PutResponse'");
   Report('B', "A", "RESPONSE", 12, call + "'PutResponse'");
   EXPECT_THAT(
       Rows(),
-      ElementsAre("B 8: passes a client's PutRequest x on to A, id 0123…d237",
+      ElementsAre("B 8: forwards a client's PutRequest x to A, id 0123…d237",
                   "A 9: (primary) receives PutRequest x from B", "A 10: (primary) sends PutResponse x to B",
                   "B 11: receives PutResponse x from A", "B 12: sends PutResponse x to a client"));
   const diagram::History history = Stored();

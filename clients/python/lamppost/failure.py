@@ -86,7 +86,7 @@ class Failure(Exception):
 
     @property
     def is_proxy_fault(self) -> bool:
-        """A proxy has broken off the call. It may pass a retry on to another node."""
+        """A proxy has broken off the call. It may forward a retry to another node."""
         return self.is_link_fault and (self.code not in NO_ANSWER or "header with status" in str(self))
 
     @property

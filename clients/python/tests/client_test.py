@@ -380,8 +380,8 @@ class RequestStoresTest(ServerTest):
             self.assertEqual(getattr(call.exception(), "reason", ""), "SERVER_CRASHED")
         self.a.kill()
         with self.assertRaises(lamppost.OutcomeUnknown):
-            stranger = self.make_client(servers=[self.b.address, self.a.address], timeout_s=0.5)
-            stranger.call("pay", request_id=call.exception().request_id)
+            outsider = self.make_client(servers=[self.b.address, self.a.address], timeout_s=0.5)
+            outsider.call("pay", request_id=call.exception().request_id)
         self.assertEqual(self.runs.read_text(), "run\n")
         self.assertEqual(self.client.call("add", {"a": 1, "b": 2}), 3, "a new call may go anywhere")
 

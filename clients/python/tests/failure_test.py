@@ -66,17 +66,17 @@ class ClusterTest(ServerTest):
 
     def test_moves_on_from_a_node_that_is_not_ready(self):
         peers = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
-        stranger = self.start(Node("D", "--peers", peers))
+        outsider = self.start(Node("D", "--peers", peers))
 
         def is_rejected():
             try:
-                self.connect(stranger, timeout_s=1).get("ready")
+                self.connect(outsider, timeout_s=1).get("ready")
             except lamppost.NotDone as error:
                 return error.reason == "NOT_A_MEMBER"
 
         wait_for("D to be rejected", is_rejected)
         self.connect(self.nodes[0]).put("x", "10")
-        connect = lambda: self.connect(stranger, self.nodes[0])
+        connect = lambda: self.connect(outsider, self.nodes[0])
         self.assertEqual(connect().get("x"), "10")
         self.assertEqual(connect().increment("x"), 11)
         self.assertRaises(lamppost.ConditionFailed, connect().put, "x", "0", condition=lamppost.If.ABSENT)

@@ -173,9 +173,9 @@ class NamesTest(ServerTest):
         return proxy
 
     def test_follows_a_name_whatever_remains_at_the_old_address(self):
-        node, stranger, functions = self.start(Node("A")), self.start(Node("Z")), self.start(FunctionServer())
-        self.connect(stranger).get("x")
-        cases = {"silence": node.port, "stranger": stranger.port, "functions": functions.port}
+        node, outsider, functions = self.start(Node("A")), self.start(Node("Z")), self.start(FunctionServer())
+        self.connect(outsider).get("x")
+        cases = {"silence": node.port, "outsider": outsider.port, "functions": functions.port}
         old = {name: self.place(node, 11 + i) for i, name in enumerate(cases)}
         self.place(node, 20)
         self.set_names(**{name: 11 + i for i, name in enumerate(cases)})
@@ -184,10 +184,10 @@ class NamesTest(ServerTest):
         watches = [follow(client.watch()) for client in clients.values()]
 
         old["silence"].loses_responses = True
-        for name in ("stranger", "functions"):
+        for name in ("outsider", "functions"):
             old[name].port = cases[name]
             old[name].cut()
-        wait_for("an answer of the stranger", lambda: clients["stranger"].get("x") is None)
+        wait_for("an answer of the outsider", lambda: clients["outsider"].get("x") is None)
         self.set_names(**dict.fromkeys(cases, 20))
         for client in clients.values():
             wait_for("the client to use the new address", lambda: client.get("x") == "10")

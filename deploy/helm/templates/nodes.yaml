@@ -91,7 +91,7 @@ spec:
   selector:
     {{- include "lamppost.selector" $kv | nindent 4 }}
   ports:
-    # Tells a service mesh not to expect only gRPC: replicas also pass Redis connections on to this port.
+    # Tells a service mesh not to expect only gRPC: replicas also forward Redis connections to this port.
     - {name: api, port: 8000, targetPort: api, appProtocol: tcp}
 ---
 # Leads clients to a ready pod. The clients of a pair can use any pod while there is a primary. The affinity lets a

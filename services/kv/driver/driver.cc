@@ -23,7 +23,7 @@ namespace {
 
 constexpr uint64_t kGatherMs = 2;      // See RawNode::ShouldGatherWrites.
 constexpr uint64_t kKeepAliveMs = 20;  // How often a long group looks after the heartbeats.
-constexpr uint64_t kSlowFlushMs = 250;
+constexpr uint64_t kSlowFsyncMs = 250;
 constexpr uint64_t kSlowDiskWarningPauseMs = 60'000;
 constexpr uint64_t kDiskCheckMs = 200;
 constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
@@ -31,7 +31,7 @@ constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
 // processor or the disk, and its data for the driver's thread. So it uses what the clients leave over.
 constexpr double kReaderPauseFactor = 10;
 constexpr double kReaderPauseMaxSeconds = 0.15;
-// Nor does it pause longer than this many times the duration of the commits and flushes since its previous
+// Nor does it pause longer than this many times the duration of the commits and fsyncs since its previous
 // pause began. So a light load hardly slows down a peer, which turns its own clients away until it has caught
 // up.
 constexpr double kReaderPausePerCommitTime = 2;
@@ -90,7 +90,7 @@ size_t PeerCounts::Holding(const VersionVector& writes) const {
 
 DriverMeter::DriverMeter()
     : commit_seconds(LatencyBounds()),
-      flush_seconds(LatencyBounds()),
+      fsync_seconds(LatencyBounds()),
       commit_writes({1, 4, 16, 64, 256, 1024, 4096}) {}
 
 Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox)
@@ -119,7 +119,7 @@ absl::Status Driver::Start() {
                     [this](const std::string& key, const std::optional<Version>&) {
                       if (options_.on_undo) options_.on_undo(key);
                     }});
-  flushers_.emplace(CommitPipeline::kFlushesMax);
+  fsync_threads_.emplace(CommitPipeline::kFsyncsMax);
   node_->Begin(UnixUs());
   if (absl::Status status = Commit(*node_->Stage()); !status.ok()) return status;
   thread_ = std::thread([this] { Run(); });
@@ -137,7 +137,7 @@ void Driver::Stop() {
     reader_stopping_ = true;
   }
   if (thread_.joinable()) thread_.join();
-  flushers_.reset();
+  fsync_threads_.reset();
   if (reader_.joinable()) reader_.join();
   data_.version_vectors()->Close();
 }
@@ -371,7 +371,7 @@ void Driver::AwaitInputs() {
       failed_ ? tick_ms : std::min({tick_ms, node_->NextTimeoutMs(), outbox_->NextTimeoutMs()});
   if (timeout_ms == 0) return;
   const auto has_more_than_writes = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
-    return queue_.size() > queued_writes_ || !flush_results_.empty() || !between_groups_.empty() ||
+    return queue_.size() > queued_writes_ || !fsync_results_.empty() || !between_groups_.empty() ||
            !reservations_.empty() || !failover_tasks_.empty() || !queries_.empty() || stopping_;
   };
   const auto ready = [&]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
@@ -445,7 +445,7 @@ void Driver::Finish() {
   if (absl::Status status = Commit(*output); !status.ok()) return Fail(status);
   FailWaiters(ShuttingDown());
   node_->StageLast();
-  if (absl::Status status = node_->CommitAndFlush(); !status.ok()) Fail(status);
+  if (absl::Status status = node_->CommitAndFsync(); !status.ok()) Fail(status);
 }
 
 void Driver::RunGroup(absl::Span<Input>* inputs) {
@@ -557,46 +557,46 @@ absl::Status Driver::Commit(const Output& output) {
   if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output);
   data_.Add(output, node_->state(), node_->pipeline().awaited());
   status = Advance();
-  while (status.ok() && node_->IsInGroup()) status = AwaitFlush();
+  while (status.ok() && node_->IsInGroup()) status = AwaitFsync();
   return status;
 }
 
 // Returns after a moment at the latest.
-absl::Status Driver::AwaitFlush() {
+absl::Status Driver::AwaitFsync() {
   KeepAlive();
   {
-    const auto has_ended = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !flush_results_.empty(); };
+    const auto has_ended = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !fsync_results_.empty(); };
     absl::MutexLock lock(&mutex_);
     mutex_.AwaitWithTimeout(absl::Condition(&has_ended), absl::Milliseconds(kKeepAliveMs));
   }
   return Advance();
 }
 
-absl::Status Driver::EndFlushes() {
-  std::vector<FlushResult> results;
+absl::Status Driver::EndFsyncs() {
+  std::vector<FsyncResult> results;
   {
     absl::MutexLock lock(&mutex_);
-    results.swap(flush_results_);
+    results.swap(fsync_results_);
   }
-  for (const FlushResult& result : results) {
-    flush_status_.Update(result.status);
-    if (!flush_status_.ok()) break;
-    node_->EndFlush(result.commit);
-    if (result.duration_ms >= kSlowFlushMs) WarnOfSlowDisk(result.duration_ms);
+  for (const FsyncResult& result : results) {
+    fsync_status_.Update(result.status);
+    if (!fsync_status_.ok()) break;
+    node_->EndFsync(result.commit);
+    if (result.duration_ms >= kSlowFsyncMs) WarnOfSlowDisk(result.duration_ms);
   }
-  return flush_status_;
+  return fsync_status_;
 }
 
 absl::Status Driver::Advance() {
-  const absl::Status status = EndFlushes();
+  const absl::Status status = EndFsyncs();
   if (failed_) return absl::OkStatus();
   if (!status.ok()) return status;
-  data_.Publish(node_->pipeline().flushed());
+  data_.Publish(node_->pipeline().fsynced());
   RawNode::Ready ready = node_->TakeReady();
   for (OutgoingMessage& outgoing : ready.sendable.messages)
     outbox_->Send(outgoing.peer, std::move(outgoing.message));
-  // After the Syncs, because the replica has the longer way to its flush.
-  if (ready.flush) flushers_->Post([this, commit = *ready.flush] { Flush(commit); });
+  // After the Syncs, because the replica has the longer way to its fsync.
+  if (ready.fsync) fsync_threads_->Post([this, commit = *ready.fsync] { Fsync(commit); });
   for (const OutgoingAnswer& outgoing : ready.sendable.answers) outbox_->SendAnswer(outgoing);
   SendReplies(ready.sendable.replies);
   if (!ready.output) return absl::OkStatus();
@@ -613,24 +613,24 @@ void Driver::PublishRoute() {
   route_.Publish(*node_);
   if (!has_failover()) return;
   data_.Confirm(node_->failover()->confirmed_counter());
-  data_.Publish(node_->pipeline().flushed());
+  data_.Publish(node_->pipeline().fsynced());
 }
 
-// Runs on one of flushers_.
-void Driver::Flush(uint64_t commit) {
+// Runs on one of fsync_threads_.
+void Driver::Fsync(uint64_t commit) {
   const Stopwatch stopwatch;
-  absl::Status status = storage_->Flush();
+  absl::Status status = storage_->Fsync();
   const double seconds = stopwatch.Seconds();
-  meter_.flush_seconds.Observe(seconds);
+  meter_.fsync_seconds.Observe(seconds);
   absl::MutexLock lock(&mutex_);
-  flush_results_.push_back({commit, std::move(status), static_cast<uint64_t>(1000 * seconds)});
+  fsync_results_.push_back({commit, std::move(status), static_cast<uint64_t>(1000 * seconds)});
 }
 
-void Driver::WarnOfSlowDisk(uint64_t flush_ms) {
+void Driver::WarnOfSlowDisk(uint64_t fsync_ms) {
   if (MonotonicMs() < next_slow_disk_warning_ms_) return;
   next_slow_disk_warning_ms_ = MonotonicMs() + kSlowDiskWarningPauseMs;
   Log(LogLevel::kWarn, "the disk is slow; check its load and its limits (not logged again for a minute)",
-      {{"fsync_ms_min", flush_ms}});
+      {{"fsync_ms_min", fsync_ms}});
 }
 
 // Runs in the middle of a long group, or while its commit blocks the pipeline.
@@ -639,7 +639,7 @@ void Driver::KeepAlive(uint64_t progress_ms, uint64_t bytes) {
   const uint64_t now_ms = MonotonicMs();
   if (now_ms < next_keep_alive_ms_) return;
   next_keep_alive_ms_ = now_ms + kKeepAliveMs;
-  if (!EndFlushes().ok()) return;
+  if (!EndFsyncs().ok()) return;
   std::optional<Failover::Liveness> liveness =
       node_->KeepAlive({progress_ms, bytes}, [this] { RunFailoverTasks(); });
   if (HasDiskStalled()) WarnOfSlowDisk(CommitPipeline::kStallMs);
@@ -732,7 +732,7 @@ void Driver::HoldAnswer(const AppliedWrite& write, const absl::StatusOr<WriteRes
 }
 
 void Driver::SendConfirmedAnswers() {
-  auto due = answers_.TakeDue(node_->pipeline().flushed());
+  auto due = answers_.TakeDue(node_->pipeline().fsynced());
   SendTogether(due.size(), [&] {
     for (auto& [next, verdict] : due) next(verdict);
   });
@@ -815,7 +815,7 @@ void Driver::RunReader() {
     const double waited_seconds = stopwatch.Seconds() - (ThreadCpuSeconds() - cpu_seconds);
     const double earlier_seconds =
         std::exchange(commit_seconds, meter_.commit_seconds.Collect().histogram.sample_sum +
-                                          meter_.flush_seconds.Collect().histogram.sample_sum);
+                                          meter_.fsync_seconds.Collect().histogram.sample_sum);
     const double pause_seconds = std::min({kReaderPauseFactor * waited_seconds, kReaderPauseMaxSeconds,
                                            kReaderPausePerCommitTime * (commit_seconds - earlier_seconds)});
     const bool clients_write = meter_.committed_bytes != committed_bytes;

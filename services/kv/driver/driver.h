@@ -1,5 +1,5 @@
 // The threads of a node, and its queue. The driver's thread is the host of a RawNode, which makes all
-// decisions. Further threads flush the commits meanwhile, so under load many groups share an fsync. Another
+// decisions. Further threads fsync the commits meanwhile, so under load many groups share an fsync. Another
 // one reads the data for peers that catch up.
 //
 // During a long command or commit, a StandIn may send the heartbeats. It then counts as the driver's thread
@@ -130,7 +130,7 @@ struct DriverMeter {
 
   // Commits, which only write to the page cache, and their fsyncs.
   prometheus::Histogram commit_seconds;
-  prometheus::Histogram flush_seconds;
+  prometheus::Histogram fsync_seconds;
   // The number of client writes that share a commit.
   prometheus::Histogram commit_writes;
   std::atomic<uint64_t> committed_bytes{0};
@@ -166,7 +166,7 @@ class Driver {
   // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
   // for Replicator::StartDelayMs first.
   absl::Status Start();
-  // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replicator's
+  // Processes the queue, stops the thread and fsyncs. Call it when no other thread uses the replicator's
   // clock. Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
   void Stop();
 
@@ -212,7 +212,7 @@ class Driver {
   // (OVERLOADED) on any thread.
   void ReserveThen(uint64_t counter, std::function<void(absl::Status)> next);
   // As ReserveThen, when all earlier commits are on stable storage. No group runs in the meantime.
-  void FlushThen(std::function<void(absl::Status)> next) { ReserveThen(0, std::move(next)); }
+  void FsyncThen(std::function<void(absl::Status)> next) { ReserveThen(0, std::move(next)); }
   // Switches KeyChange::events on or off, at the latest for the next queued write.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
 
@@ -278,7 +278,7 @@ class Driver {
     uint64_t bytes = 0;
     KeySet keys = {};
   };
-  struct FlushResult {
+  struct FsyncResult {
     uint64_t commit;
     absl::Status status;
     uint64_t duration_ms;
@@ -304,12 +304,12 @@ class Driver {
   void Apply(Input&& input);
   // Returns once the group has ended.
   absl::Status Commit(const Output& output);
-  absl::Status AwaitFlush() ABSL_LOCKS_EXCLUDED(mutex_);
-  absl::Status EndFlushes() ABSL_LOCKS_EXCLUDED(mutex_);
-  // Takes the results of flushes, and carries out RawNode::TakeReady.
+  absl::Status AwaitFsync() ABSL_LOCKS_EXCLUDED(mutex_);
+  absl::Status EndFsyncs() ABSL_LOCKS_EXCLUDED(mutex_);
+  // Takes the results of fsyncs, and carries out RawNode::TakeReady.
   absl::Status Advance() ABSL_LOCKS_EXCLUDED(mutex_);
-  void Flush(uint64_t commit) ABSL_LOCKS_EXCLUDED(mutex_);
-  void WarnOfSlowDisk(uint64_t flush_ms);
+  void Fsync(uint64_t commit) ABSL_LOCKS_EXCLUDED(mutex_);
+  void WarnOfSlowDisk(uint64_t fsync_ms);
   void KeepAlive(uint64_t progress_ms = MonotonicMs(), uint64_t bytes = 0)
       ABSL_LOCKS_EXCLUDED(keep_alive_mutex_);
   void NoteResponsiveness();
@@ -348,7 +348,7 @@ class Driver {
   size_t queued_writes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::vector<FlushResult> flush_results_ ABSL_GUARDED_BY(mutex_);
+  std::vector<FsyncResult> fsync_results_ ABSL_GUARDED_BY(mutex_);
   // Copies of RawNode::backlog, which counts towards the limits of the queue.
   std::atomic<size_t> deferred_writes_{0};
   std::atomic<uint64_t> deferred_bytes_{0};
@@ -367,7 +367,7 @@ class Driver {
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
-  absl::Status flush_status_;                            // The first error.
+  absl::Status fsync_status_;                            // The first error.
   uint64_t next_keep_alive_ms_ = UINT64_MAX;
   uint64_t next_slow_disk_warning_ms_ = 0;
   uint64_t next_poll_ms_ = 0;
@@ -380,7 +380,7 @@ class Driver {
   absl::Mutex keep_alive_mutex_;     // Lets the driver's thread and its stand-in take turns.
   std::optional<StandIn> stand_in_;  // While the driver's thread runs.
   std::thread thread_;
-  std::optional<WorkerThread> flushers_;
+  std::optional<WorkerThread> fsync_threads_;
   std::thread reader_;
 };
 

@@ -90,10 +90,10 @@ class GatedStorage : public MemoryStorage {
     return std::make_unique<GatedSnapshot>(MemoryStorage::Snapshot(), &snapshot_reads_);
   }
   CallGate* snapshot_reads() { return &snapshot_reads_; }
-  CallGate* flushes() { return &flushes_; }
-  absl::Status Flush() override {
-    flushes_.Pass();
-    return MemoryStorage::Flush();
+  CallGate* fsyncs() { return &fsyncs_; }
+  absl::Status Fsync() override {
+    fsyncs_.Pass();
+    return MemoryStorage::Fsync();
   }
 
   absl::Status Commit(const WriteBatch& batch, Durability durability) override {
@@ -127,7 +127,7 @@ class GatedStorage : public MemoryStorage {
 
  private:
   mutable CallGate snapshot_reads_;
-  CallGate flushes_;
+  CallGate fsyncs_;
   absl::Mutex mutex_;
   bool open_ ABSL_GUARDED_BY(mutex_) = true;
   int waiting_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -236,18 +236,18 @@ TEST_F(DriverTest, AcknowledgesAWriteOnlyAfterItsCommit) {
   EXPECT_TRUE(blocker.Await().ok());
 }
 
-TEST_F(DriverTest, RunsGroupsDuringAFlushButShowsItsWriteOnlyAfterwards) {
+TEST_F(DriverTest, RunsGroupsDuringAnFsyncButShowsItsWriteOnlyAfterwards) {
   Start();
   const auto is_shown = [this] { return driver_->data().store()->Get(Space::kData, "k")->has_value(); };
-  storage_.flushes()->Allow(0);
+  storage_.fsyncs()->Allow(0);
   Waiter write;
   driver_->Propose(Put("k"), 1, &write);
-  storage_.flushes()->AwaitBlockedCall();
+  storage_.fsyncs()->AwaitBlockedCall();
   const int polls = outbox_.polls;
   EXPECT_TRUE(testing::Await([&] { return outbox_.polls > polls + 1; }));
   EXPECT_FALSE(write.IsDone());
   EXPECT_FALSE(is_shown());
-  storage_.flushes()->Allow(1000);
+  storage_.fsyncs()->Allow(1000);
   EXPECT_TRUE(write.Await().ok());
   EXPECT_TRUE(is_shown());
 }
@@ -473,10 +473,10 @@ TEST_F(DriverTest, KeepsRejectingWritesWhileTheFreeSpaceIsUnknown) {
   rmdir(parent.c_str());
 }
 
-TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
+TEST_F(DriverTest, MakesWritesDurableByPeriodicFsyncs) {
   ReplicatorOptions options;
   options.durability = Durability::kInterval;
-  options.flush_interval_ms = 20;
+  options.fsync_interval_ms = 20;
   Start({}, options);
   Waiter write;
   driver_->Propose(Put("k"), 1, &write);
@@ -494,17 +494,17 @@ TEST_F(DriverTest, MakesWritesDurableByPeriodicFlushes) {
   EXPECT_TRUE(is_durable);
 }
 
-TEST_F(DriverTest, ReportsAFatalErrorIfAFlushFails) {
+TEST_F(DriverTest, ReportsAFatalErrorIfAFsyncFails) {
   ReplicatorOptions options;
   options.durability = Durability::kInterval;
-  options.flush_interval_ms = 20;
+  options.fsync_interval_ms = 20;
   Start({}, options);
-  storage_.flushes()->Allow(0);
+  storage_.fsyncs()->Allow(0);
   Waiter write;
   driver_->Propose(Put("k"), 1, &write);
   ASSERT_TRUE(write.Await().ok());
   storage_.FailNextCommits(absl::UnavailableError("no disk"));
-  storage_.flushes()->Allow(1000);
+  storage_.fsyncs()->Allow(1000);
   EXPECT_TRUE(fatal_.WaitForNotificationWithTimeout(absl::Seconds(20)));
   Waiter later;
   driver_->Propose(Put("k"), 1, &later);

@@ -92,7 +92,7 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
       (!needs_confirmation_ || waiting_.back().own_counter == own_counter)) {
     next_expiry_unix_ms = std::min(next_expiry_unix_ms, waiting_.back().next_expiry_unix_ms);
     waiting_.pop_back();
-    flushed_views_ = std::min(flushed_views_, waiting_.size());
+    fsynced_views_ = std::min(fsynced_views_, waiting_.size());
   }
   waiting_.push_back({awaited, next_expiry_unix_ms, state, readiness, committed_.Snapshot(),
                       replicator_.version_vector(), std::move(last_writes),
@@ -103,16 +103,16 @@ void PublishedData::Confirm(uint64_t counter) {
   for (View& view : waiting_) view.is_confirmed |= view.own_counter <= counter;
 }
 
-void PublishedData::Publish(uint64_t flushed) {
+void PublishedData::Publish(uint64_t fsynced) {
   std::optional<std::pair<Readiness, NodeState>> states;
-  for (; flushed_views_ < waiting_.size() && waiting_[flushed_views_].awaited <= flushed; ++flushed_views_)
-    states = {waiting_[flushed_views_].readiness, waiting_[flushed_views_].state};
+  for (; fsynced_views_ < waiting_.size() && waiting_[fsynced_views_].awaited <= fsynced; ++fsynced_views_)
+    states = {waiting_[fsynced_views_].readiness, waiting_[fsynced_views_].state};
   std::optional<View> latest;
-  for (; flushed_views_ > 0 && waiting_.front().is_confirmed; --flushed_views_, waiting_.pop_front())
+  for (; fsynced_views_ > 0 && waiting_.front().is_confirmed; --fsynced_views_, waiting_.pop_front())
     latest = std::move(waiting_.front());
   // A primary that may not serve confirms nothing, perhaps for hours. Each view includes the earlier ones.
   constexpr size_t kUnconfirmedViewsMax = 64;
-  for (; flushed_views_ > kUnconfirmedViewsMax; --flushed_views_)
+  for (; fsynced_views_ > kUnconfirmedViewsMax; --fsynced_views_)
     waiting_.erase(waiting_.begin() + kUnconfirmedViewsMax - 1);
   if (latest) {
     version_vectors_.SetGcWatermark(latest->gc_watermark);

@@ -1,6 +1,6 @@
 // The node's data as gRPC clients see it.
 //
-// The store shows a commit before its flush. With Durability::kSync, gRPC reads and watches must not show a
+// The store shows a commit before its fsync. With Durability::kSync, gRPC reads and watches must not show a
 // write that a power failure can remove, but they should not wait for the disk either. So they read a
 // snapshot, which follows the commits as their replies leave the node.
 //
@@ -41,7 +41,7 @@ class PublishedData {
   const PublishedVersionVectors* version_vectors() const { return &version_vectors_; }
   PublishedVersionVectors* version_vectors() { return &version_vectors_; }
   Readiness readiness() const { return readiness_; }
-  // Redis clients read the committed data. So a node stops serving at once, but only starts with its flush.
+  // Redis clients read the committed data. So a node stops serving at once, but only starts with its fsync.
   NodeState state() const { return state_; }
 
   // Call it before the group reads the wall clock.
@@ -50,8 +50,8 @@ class PublishedData {
   void Add(const Output& output, NodeState state, uint64_t awaited);
   // Confirms the groups so far in which this node has written no higher counter.
   void Confirm(uint64_t counter);
-  // Shows the confirmed groups that have waited for this flush or an earlier one. Call it between groups.
-  void Publish(uint64_t flushed);
+  // Shows the confirmed groups that have waited for this fsync or an earlier one. Call it between groups.
+  void Publish(uint64_t fsynced);
 
  private:
   class SharedSnapshot;
@@ -79,8 +79,8 @@ class PublishedData {
   PublishedVersionVectors version_vectors_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
   std::atomic<NodeState> state_{NodeState::kDecidingIncarnation};
-  std::deque<View> waiting_;  // At most one for each commit that is not flushed or not confirmed.
-  size_t flushed_views_ = 0;  // The first ones of waiting_. Their state and readiness have been published.
+  std::deque<View> waiting_;  // At most one for each commit that is not fsynced or not confirmed.
+  size_t fsynced_views_ = 0;  // The first ones of waiting_. Their state and readiness have been published.
   // As of the latest group.
   Readiness latest_readiness_ = readiness_;
   NodeState latest_state_ = state_;

@@ -44,7 +44,7 @@ void PublishedRoute::Publish(const RawNode& node) {
   const Failover* const failover = node.failover();
   const Clearance clearance = failover == nullptr ? Clearance() : failover->clearance();
   if (failover != nullptr) Publish(failover->route(), clearance.lease_ends_ms, failover->status());
-  Confirm(node.pipeline().flushed(), clearance);
+  Confirm(node.pipeline().fsynced(), clearance);
 }
 
 void PublishedRoute::AddCommit(UnconfirmedKeys::Commit commit, const Route& route) {
@@ -53,9 +53,9 @@ void PublishedRoute::AddCommit(UnconfirmedKeys::Commit commit, const Route& rout
   commit_number_ = keys_.latest();
 }
 
-void PublishedRoute::Confirm(uint64_t flushed, const Clearance& clearance) {
+void PublishedRoute::Confirm(uint64_t fsynced, const Clearance& clearance) {
   absl::MutexLock lock(&keys_mutex_);
-  keys_.Confirm(flushed, clearance);
+  keys_.Confirm(fsynced, clearance);
   confirmed_ = keys_.confirmed();
 }
 

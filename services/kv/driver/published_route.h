@@ -45,13 +45,13 @@ class PublishedRoute {
   // Whether clients have a primary, and this node its lease if it is that primary.
   bool Serves(uint64_t now_ms) const;
 
-  // For the node's host: the first between RawNode::Stage and Commit, the second after a group or a flush.
+  // For the node's host: the first between RawNode::Stage and Commit, the second after a group or an fsync.
   void AddCommit(const RawNode& node);
   void Publish(const RawNode& node);
   // The parts of these.
   void AddCommit(UnconfirmedKeys::Commit commit, const Route& route);
   void Publish(const Route& route, uint64_t lease_ends_ms, const FailoverStatus& status);
-  void Confirm(uint64_t flushed, const Clearance& clearance);
+  void Confirm(uint64_t fsynced, const Clearance& clearance);
   void ExtendLease(uint64_t lease_ends_ms) { lease_ends_ms_ = lease_ends_ms; }
 
  private:

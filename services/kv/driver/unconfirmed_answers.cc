@@ -6,7 +6,7 @@ namespace lamppost::kv {
 
 std::optional<UnconfirmedAnswers::Verdict> UnconfirmedAnswers::Judge(const Condition& condition,
                                                                      uint64_t now_ms) const {
-  if (condition.flush <= flushed_ && route_.MaySend(condition.route_version, condition.commit_number, now_ms))
+  if (condition.fsync <= fsynced_ && route_.MaySend(condition.route_version, condition.commit_number, now_ms))
     return Verdict::kSend;
   if (is_closed_ || condition.route_version != route_.version()) return Verdict::kLost;
   return std::nullopt;
@@ -29,8 +29,8 @@ void UnconfirmedAnswers::Hold(const Condition& condition, Next next) {
 }
 
 std::vector<std::pair<UnconfirmedAnswers::Next, UnconfirmedAnswers::Verdict>> UnconfirmedAnswers::TakeDue(
-    uint64_t flushed) {
-  flushed_ = flushed;
+    uint64_t fsynced) {
+  fsynced_ = fsynced;
   std::vector<std::pair<Next, Verdict>> due;
   absl::MutexLock lock(&mutex_);
   const uint64_t now_ms = held_.empty() ? 0 : MonotonicMs();

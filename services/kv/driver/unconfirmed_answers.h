@@ -29,7 +29,7 @@ class UnconfirmedAnswers {
   struct Condition {
     uint64_t route_version = 0;  // In which the call has run.
     uint64_t commit_number = 0;  // From PublishedRoute::CommitNumberFor.
-    uint64_t flush = 0;          // A commit that must be flushed, too, as in CommitPipeline.
+    uint64_t fsync = 0;          // A commit that must be fsynced, too, as in CommitPipeline.
   };
 
   // The route must outlive this object.
@@ -38,8 +38,8 @@ class UnconfirmedAnswers {
   // Call it when the answer is complete. Calls `next` at once if the verdict is already known.
   void Hold(const Condition& condition, Next next);
   // Call it after each change of the published route, from one thread at a time. The caller passes each
-  // verdict to its function. flushed: as CommitPipeline::flushed.
-  std::vector<std::pair<Next, Verdict>> TakeDue(uint64_t flushed);
+  // verdict to its function. fsynced: as CommitPipeline::fsynced.
+  std::vector<std::pair<Next, Verdict>> TakeDue(uint64_t fsynced);
   // All present and future answers are lost.
   void Close() { is_closed_ = true; }
 
@@ -50,7 +50,7 @@ class UnconfirmedAnswers {
   std::optional<Verdict> Judge(const Condition& condition, uint64_t now_ms) const;
 
   const PublishedRoute& route_;
-  std::atomic<uint64_t> flushed_{0};
+  std::atomic<uint64_t> fsynced_{0};
   std::atomic<bool> is_closed_{false};
   std::atomic<size_t> size_{0};
   absl::Mutex mutex_;

@@ -1,5 +1,5 @@
 // The Redis port of a node (docs/reference/redis.md). One thread serves all connections, as Driver::route
-// demands: it runs their commands, passes them on to the primary, or lets them wait. See net/port.h.
+// demands: it runs their commands, forwards them to the primary, or lets them wait. See net/port.h.
 //
 // Thread-safe, except that Start and Drain belong to one thread.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SERVER_H_
@@ -65,7 +65,7 @@ class Server : public prometheus::Collectable {
   void OnPublish();
   // For the answers of the Sentinel port.
   void SetPairAddresses(PairAddresses addresses);
-  // Whether new clients wait, because the node cannot pass them on to its primary.
+  // Whether new clients wait, because the node cannot forward them to its primary.
   bool AreTunnelsFailing() const;
 
   MetricFamilies Collect() const override;

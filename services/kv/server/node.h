@@ -72,7 +72,7 @@ struct NodeEnvironment {
   std::function<void(const absl::Status&)> on_fatal_error;
 };
 
-// How far a node has passed on its writes.
+// How far a node has sent its writes.
 struct Delivery {
   OwedWrites owed;
   VersionVector last_writes;  // As in Replicator.
@@ -105,7 +105,7 @@ class Node : private Outbox {
 
   // Starts a scrub soon, which confirms the damage or shows that it was a read error.
   void SuspectDamage(const absl::Status& why);
-  // Passes Driver::health on to the health checks. Call it about once a second, in case the driver is stuck.
+  // Forwards Driver::health to the health checks. Call it about once a second, in case the driver is stuck.
   void UpdateHealth();
   // As Scrubber::damage.
   absl::Status damage() const { return scrubber_->damage(); }

@@ -32,7 +32,7 @@ class LineSplitter {
   explicit LineSplitter(size_t line_bytes_max) : line_bytes_max_(line_bytes_max) {}
 
   void Add(absl::string_view bytes, const std::function<void(absl::string_view line)>& take);
-  // Passes on the last line if it has no newline.
+  // Forwards the last line if it has no newline.
   void Finish(const std::function<void(absl::string_view line)>& take);
   // The size of the present incomplete line.
   size_t pending_bytes() const { return pending_.size(); }

@@ -41,7 +41,7 @@ class BorrowedStorage : public kv::Storage {
   absl::Status Commit(const kv::WriteBatch& batch, kv::Durability durability) override {
     return storage_->Commit(batch, durability);
   }
-  absl::Status Flush() override { return storage_->Flush(); }
+  absl::Status Fsync() override { return storage_->Fsync(); }
 
  private:
   kv::Storage* const storage_;

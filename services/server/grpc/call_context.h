@@ -57,11 +57,11 @@ struct CallEvent {
   enum class Kind : uint8_t {
     kRequest,
     kResponse,
-    kPassOn,        // The server receives a request, and sends it to another server.
+    kForward,       // The server receives a request, and sends it to another server.
     kPeerResponse,  // It receives the response of that server.
     // These two do not advance the clock.
-    kPassUnchanged,  // It passes a request on without following its counter.
-    kRefusal,        // It rejects a call before it has read the request.
+    kForwardUnchanged,  // It forwards a request without following its counter.
+    kRefusal,           // It rejects a call before it has read the request.
   };
 
   Kind kind = Kind::kRequest;
@@ -103,7 +103,7 @@ class CallContext {
   // Tells the guard that an authorised call has made progress. ResponseBytes and Failure do so
   // themselves.
   void CountAnswer(const grpc::CallbackServerContext& context) const;
-  // Tells the guard that the caller is no stranger. Authorize and AuthorizerFor do so themselves.
+  // Tells the guard that the caller has authenticated. Authorize and AuthorizerFor do so themselves.
   void Trust(const grpc::CallbackServerContext& context) const;
   // As ConnectionGuard::ProtectLink.
   std::shared_ptr<void> ProtectLink(const grpc::CallbackServerContext& context) const {

@@ -35,15 +35,15 @@ constexpr std::chrono::seconds kHandshakeTime{10};
 // Once one side has ended, the other one has this long to take the rest.
 constexpr std::chrono::seconds kEndingTime{10};
 
-// The costs of a stranger, in the terms of FrameMeter.
+// The costs of an unauthenticated client, in the terms of FrameMeter.
 constexpr uint64_t kOpeningUs = 500;
 constexpr uint64_t kTurnMinUs = 50;
 constexpr uint64_t kTurnMaxUs = 2000;
 
-// Runs the turns of strangers, and pauses for the time that they have spent.
-class StrangerLine {
+// Runs the turns of unauthenticated clients, and pauses for the time that they have spent.
+class UnauthenticatedQueue {
  public:
-  explicit StrangerLine(asio::io_context* context) : timer_(*context) {}
+  explicit UnauthenticatedQueue(asio::io_context* context) : timer_(*context) {}
 
   // `turn` returns its cost in microseconds. It may run at once, and must not call Join.
   void Join(uint64_t network, std::function<uint64_t()> turn) {
@@ -102,7 +102,7 @@ struct GrpcRelay::State {
   const RelayHooks hooks;
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work = asio::make_work_guard(context);
-  StrangerLine line{&context};
+  UnauthenticatedQueue line{&context};
   HandshakeThread handshakes{gate};
   absl::Mutex mutex;
   std::set<std::shared_ptr<Connection>> connections ABSL_GUARDED_BY(mutex);  // Those that are not closed.
@@ -221,7 +221,7 @@ class GrpcRelay::Connection : public std::enable_shared_from_this<Connection> {
   void Pass(Direction* direction) {
     if (is_closed_) return;
     if (direction->unsent.empty()) return Read(direction);
-    is_trusted_ = is_trusted_ || !relay_->hooks.is_stranger(peer_);
+    is_trusted_ = is_trusted_ || !relay_->hooks.is_unauthenticated(peer_);
     if (is_trusted_) return Write(direction, direction->unsent.size());
     relay_->line.Join(network_, [self = shared_from_this(), direction] { return self->TakeTurn(direction); });
   }

@@ -1,4 +1,5 @@
-// Stands between gRPC and the clients of a port with TLS, so that no stranger can keep gRPC's threads busy.
+// Stands between gRPC and the clients of a port with TLS, so that no unauthenticated client can keep gRPC's
+// threads busy.
 //
 // These threads also carry the heartbeats and the Syncs. gRPC would run each handshake on them, and each call
 // as soon as it arrives. So the relay ends TLS itself, and gives gRPC a Unix socket for each connection:
@@ -6,10 +7,10 @@
 // | the connection                                     | its bytes                        |
 // | is in its handshake                                | are handled by a HandshakeThread |
 // | has a valid certificate, or has an authorised call | pass at once                     |
-// | is a stranger's                                    | pass in turns, at a limited pace |
+// | is unauthenticated                                 | pass in turns, at a limited pace |
 //
-// All strangers share one pace: their estimated cost (frame_meter.h) is at most the time that passes. The
-// real cost is a fraction of that. Their networks take turns.
+// All unauthenticated clients share one pace: their estimated cost (frame_meter.h) is at most the time that
+// passes. The real cost is a fraction of that. Their networks take turns.
 #ifndef LAMPPOST_SERVICES_SERVER_GRPC_GRPC_RELAY_H_
 #define LAMPPOST_SERVICES_SERVER_GRPC_GRPC_RELAY_H_
 
@@ -27,7 +28,7 @@ namespace lamppost {
 // Called on the relay's thread; must not block.
 struct RelayHooks {
   // Whether the connection has yet to make an authorised call.
-  std::function<bool(const std::string& peer)> is_stranger;
+  std::function<bool(const std::string& peer)> is_unauthenticated;
   // Reports a connection that is closed for a limit.
   std::function<void(const std::string& peer, const std::string& why)> on_limit;
 };

@@ -63,14 +63,14 @@ class GrpcRelayTest : public ::testing::Test {
   static std::string Frames(size_t count) { return std::string(24 + 9 * count, '\0'); }
 
   std::vector<std::shared_ptr<void>> owned_;
-  std::atomic<bool> is_stranger_{true};
+  std::atomic<bool> is_unauthenticated_{true};
   security::Gate gate_{std::make_shared<security::Policy>(std::nullopt, std::nullopt)};
   GrpcRelay relay_{&gate_,
-                   {[this](const std::string&) { return is_stranger_.load(); },
+                   {[this](const std::string&) { return is_unauthenticated_.load(); },
                     [](const std::string&, const std::string&) {}}};
 };
 
-TEST_F(GrpcRelayTest, AllStrangersShareOnePace) {
+TEST_F(GrpcRelayTest, AllUnauthenticatedClientsShareOnePace) {
   constexpr int kClients = 4;
   constexpr size_t kFrames = 500;
   const auto began = std::chrono::steady_clock::now();
@@ -86,8 +86,8 @@ TEST_F(GrpcRelayTest, AnAuthorisedCallEndsThePace) {
   const int grpc = Own(ends.grpc.get());
   Send(ends.client, Frames(0));
   ASSERT_EQ(Receive(grpc, 24), Frames(0));
-  is_stranger_ = false;
-  const std::string frames(9 * 500'000, '\0');  // A stranger would need 200 s.
+  is_unauthenticated_ = false;
+  const std::string frames(9 * 500'000, '\0');  // An unauthenticated client would need 200 s.
   const auto began = std::chrono::steady_clock::now();
   std::thread sender([&] { Send(ends.client, frames); });
   EXPECT_EQ(Receive(grpc, frames.size()).size(), frames.size());

@@ -176,9 +176,9 @@ void Server::Build() {
   } else {
     security::Gate* const gate = options_.tls->gate();
     gate->set_on_certificate_refused(std::bind_front(&ConnectionGuard::OnCertificateRefused, &guard_));
-    relay_ =
-        std::make_unique<GrpcRelay>(gate, RelayHooks{std::bind_front(&ConnectionGuard::IsStranger, &guard_),
-                                                     std::bind_front(&ClosingLog::Add, guard_.log())});
+    relay_ = std::make_unique<GrpcRelay>(
+        gate, RelayHooks{std::bind_front(&ConnectionGuard::IsUnauthenticated, &guard_),
+                         std::bind_front(&ClosingLog::Add, guard_.log())});
     plain_text_refusal_ = std::make_unique<PlainTextRefusal>(options_.refuse_plain_text);
     acceptors.plain_text = Relayed(plain_text_refusal_->TakeAcceptor(), Transport::kPlainText);
     acceptors.tls = Relayed(std::move(acceptor), Transport::kTls);

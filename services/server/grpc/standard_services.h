@@ -24,7 +24,7 @@ namespace lamppost {
 
 enum class ServingState { kServing, kNotServing };
 
-// The methods take raw bytes, so that a stranger cannot make the server parse a large request.
+// The methods take raw bytes, so that an unauthenticated client cannot make the server parse a large request.
 class HealthService final
     : public grpc::health::v1::Health::WithRawCallbackMethod_Check<
           grpc::health::v1::Health::WithRawCallbackMethod_Watch<grpc::health::v1::Health::Service>> {
@@ -60,7 +60,7 @@ class HealthService final
   using State = grpc::health::v1::HealthCheckResponse::ServingStatus;
 
   State StateOf(absl::string_view service) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Passes each change on to the watchers, until Shutdown.
+  // Forwards each change to the watchers, until Shutdown.
   void NotifyWatchers();
 
   StreamSlots slots_;

@@ -189,7 +189,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   // If the large bodies exceed their limit, the connection with the highest rank is closed.
   std::pair<bool, size_t> BodyRank() const {
     const size_t bytes = IsReading() && body_bytes_ != nullptr ? body_bytes_->bytes() : 0;
-    return {is_stranger_ && bytes > 0, bytes};
+    return {is_unauthenticated_ && bytes > 0, bytes};
   }
 
   // Closes the connection at once. The client learns why, unless an answer has begun or its socket is full.
@@ -474,7 +474,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   bool CountBody(size_t bytes) {
     if (bytes > kLargeBodyBytes && body_bytes_->bytes() == 0) {
       AddOrigin();
-      is_stranger_ = !common_->hooks.authenticate(request_);
+      is_unauthenticated_ = !common_->hooks.authenticate(request_);
     }
     while (IsReading() && body_bytes_->Set(bytes) > common_->limits.large_bodies_bytes_max)
       common_->close_largest();
@@ -584,7 +584,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   std::shared_ptr<BodyBytes> body_bytes_;  // Of the request that is arriving.
   Progress progress_ = Progress::kNothing;
   bool has_handshake_ = false;
-  bool is_stranger_ = false;  // Known while a large body arrives.
+  bool is_unauthenticated_ = false;  // Known while a large body arrives.
   bool is_reading_ahead_ = false;
   bool has_input_ended_ = false;  // The client has closed its sending side, or the whole connection.
   bool awaits_reset_ = false;

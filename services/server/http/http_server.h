@@ -7,7 +7,7 @@
 //
 // A server can also accept "bare JSON": a connection that begins with "{" carries JSON objects without HTTP
 // around them. Each object is a POST to "/", and only the body of its answer is sent. A message that is no
-// object, ends early or exceeds body_bytes_max is passed on as far as it has arrived, and ends the
+// object, ends early or exceeds body_bytes_max is forwarded as far as it has arrived, and ends the
 // connection.
 #ifndef LAMPPOST_SERVICES_SERVER_HTTP_HTTP_SERVER_H_
 #define LAMPPOST_SERVICES_SERVER_HTTP_HTTP_SERVER_H_
@@ -88,7 +88,7 @@ struct HttpLimits {
   size_t header_bytes_max = 16 << 10;
   size_t body_bytes_max = 64 << 10;
   // Of all bodies above 4 KiB. Beyond it, the client that has sent the most of its request is disconnected,
-  // but strangers go first.
+  // but unauthenticated clients go first.
   size_t large_bodies_bytes_max = 64 << 20;
   int64_t idle_ms = 60'000;     // Between two requests.
   int64_t request_ms = 20'000;  // For the TLS handshake, and from the first to the last byte of a request.
@@ -106,7 +106,8 @@ struct HttpHooks {
   // Counts a large part of an answer as unread while the result exists.
   std::function<std::shared_ptr<void>(const std::string& peer, size_t bytes)> hold =
       [](const std::string&, size_t) { return nullptr; };
-  // Returns false for a stranger. Called once for each request with a large body, while that body arrives.
+  // Returns false for an unauthenticated client. Called once for each request with a large body, while that
+  // body arrives.
   std::function<bool(const HttpRequest& head)> authenticate = [](const HttpRequest&) { return true; };
   // Reports a connection that is closed for a limit.
   std::function<void(const std::string& peer, const std::string& why)> on_limit = [](const std::string&,

@@ -55,12 +55,12 @@ void BufferBudget::Account::Readmit() {
 }
 
 void BufferBudget::EvictExcess(double now_ms) {
-  constexpr uint64_t kStrangerBytesMax = 1024;
+  constexpr uint64_t kUnauthenticatedBytesMax = 1024;
   while (admitted_bytes_ > bytes_max_) {
     uint64_t reader_bytes = 0;
     for (const Account* const account : admitted_) reader_bytes += account->is_reader_ ? account->bytes_ : 0;
     const auto rank = [&, average = admitted_bytes_ / admitted_.size()](const Account* account) {
-      return std::tuple(account->is_stranger_ && account->bytes_ > kStrangerBytesMax,
+      return std::tuple(account->is_unauthenticated_ && account->bytes_ > kUnauthenticatedBytesMax,
                         account->is_reader_ && reader_bytes > bytes_max_ / 2, account->bytes_ >= average / 2,
                         account->is_behind_.load(), account->bytes_ * account->AgeMs(now_ms));
     };

@@ -6,7 +6,7 @@
 // buffers.
 //
 // The order of eviction protects honest clients, whose buffers are small or short-lived:
-//   1. strangers with more than a kilobyte,
+//   1. unauthenticated clients with more than a kilobyte,
 //   2. readers, while they together have more than half of the limit,
 //   3. accounts with at least half of the average size, and of those first the subscribers that are behind,
 //   4. within each group, the largest product of the bytes and their age.
@@ -43,8 +43,9 @@ class BufferBudget {
     uint64_t bytes() const { return bytes_; }
     // May evict any account, also this one.
     void Set(uint64_t bytes);
-    // A stranger is a client that has not authenticated.
-    void set_is_stranger(bool is_stranger) { is_stranger_.store(is_stranger, std::memory_order_relaxed); }
+    void set_is_unauthenticated(bool is_unauthenticated) {
+      is_unauthenticated_.store(is_unauthenticated, std::memory_order_relaxed);
+    }
     // A reader is a client that has authenticated, and may not write.
     void SetIsReader(bool is_reader);
     // For a subscriber whose messages pile up. They do so too fast for their age to show it.
@@ -60,7 +61,7 @@ class BufferBudget {
 
     BufferBudget* const budget_;
     const std::function<void()> on_evict_;
-    std::atomic<bool> is_stranger_{false};
+    std::atomic<bool> is_unauthenticated_{false};
     std::atomic<bool> is_behind_{false};
     // Written under the budget's mutex.
     uint64_t bytes_ = 0;

@@ -53,9 +53,9 @@ TEST_F(BufferBudgetTest, EvictsReadersWhileTheyHaveMoreThanHalf) {
   EXPECT_EQ(evicted_, "3w");
 }
 
-TEST_F(BufferBudgetTest, EvictsStrangersFirst) {
+TEST_F(BufferBudgetTest, EvictsUnauthenticatedClientsFirst) {
   Of('a').Set(99'000);
-  Of('s').set_is_stranger(true);
+  Of('s').set_is_unauthenticated(true);
   Of('s').Set(2000);
   EXPECT_EQ(evicted_, "s");
 }

@@ -160,7 +160,7 @@ std::string ConnectionGuard::Add(int fd, absl::string_view prefix) {
   const std::string name = absl::StrCat(prefix, PeerOf(fd));
   absl::MutexLock lock(&mutex_);
   has_new_ = true;
-  has_strangers_ = true;
+  has_unauthenticated_ = true;
   Connection& connection = connections_[name];
   // A client can use one port for two addresses of this server. One of its connections would have no limits.
   if (IsOpen(connection.fd, connection.cookie) && !PeerOf(connection.fd).empty()) {
@@ -172,17 +172,18 @@ std::string ConnectionGuard::Add(int fd, absl::string_view prefix) {
   return name;
 }
 
-bool ConnectionGuard::IsStranger(absl::string_view peer) const {
+bool ConnectionGuard::IsUnauthenticated(absl::string_view peer) const {
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(peer);
-  return it == connections_.end() || it->second.is_stranger;
+  return it == connections_.end() || it->second.is_unauthenticated;
 }
 
 void ConnectionGuard::OnCertificateRefused(absl::string_view peer) {
   constexpr absl::Duration kRecent = absl::Seconds(20);
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(peer);
-  if (it == connections_.end() || (it->second.is_stranger && absl::Now() < it->second.added_at + kRecent))
+  if (it == connections_.end() ||
+      (it->second.is_unauthenticated && absl::Now() < it->second.added_at + kRecent))
     return;
   Close(&*it, "its certificate is not accepted; connect again with a new one");
 }
@@ -199,11 +200,11 @@ void ConnectionGuard::DropClosers() {
 }
 
 void ConnectionGuard::Trust(absl::FunctionRef<std::string()> peer) {
-  if (!has_strangers_) return;
+  if (!has_unauthenticated_) return;
   const std::string name = peer();
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(name);
-  if (it != connections_.end() && std::exchange(it->second.is_stranger, false))
+  if (it != connections_.end() && std::exchange(it->second.is_unauthenticated, false))
     it->second.trust_number = ++last_trust_number_;
 }
 
@@ -212,7 +213,7 @@ void ConnectionGuard::ForgetClient(absl::string_view peer) {
   const auto it = connections_.find(peer);
   if (it == connections_.end()) return;
   Connection& connection = it->second;
-  has_strangers_ = connection.is_stranger = true;
+  has_unauthenticated_ = connection.is_unauthenticated = true;
   connection.is_reset = false;
   connection.outbound_fd = -1;
   connection.sent_bytes_before = InfoOf(connection.fd).tcpi_bytes_received;
@@ -233,7 +234,7 @@ std::shared_ptr<void> ConnectionGuard::ProtectLink(absl::string_view peer) {
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(peer);
   if (it == connections_.end()) return nullptr;
-  if (std::exchange(it->second.is_stranger, false)) it->second.trust_number = ++last_trust_number_;
+  if (std::exchange(it->second.is_unauthenticated, false)) it->second.trust_number = ++last_trust_number_;
   std::shared_ptr<void> link = it->second.link.lock();
   if (link == nullptr) it->second.link = link = std::make_shared<char>();
   return link;
@@ -340,8 +341,8 @@ void ConnectionGuard::DropClosed() {
     exempt_ -= connection.is_exempt;
     connections_.erase(each);
   }
-  has_strangers_ = std::any_of(connections_.begin(), connections_.end(),
-                               [](const Entry& entry) { return entry.second.is_stranger; });
+  has_unauthenticated_ = std::any_of(connections_.begin(), connections_.end(),
+                                     [](const Entry& entry) { return entry.second.is_unauthenticated; });
 }
 
 void ConnectionGuard::CheckNumber() {
@@ -353,7 +354,7 @@ void ConnectionGuard::CheckNumber() {
   std::vector<Entry*> newcomers;
   for (Entry& entry : connections_) {
     if (!entry.second.is_reset && !entry.second.is_exempt)
-      (entry.second.is_stranger ? newcomers : established).push_back(&entry);
+      (entry.second.is_unauthenticated ? newcomers : established).push_back(&entry);
   }
   std::ranges::sort(established, {}, [](const Entry* entry) { return entry->second.trust_number; });
   for (; established.size() > keep; established.pop_back()) {
@@ -427,9 +428,10 @@ void ConnectionGuard::CheckMemory() {
   DropClosed();
   if (is_short) return CloseSenders(expected_bytes - bytes_max, now);
   sent_bytes_taken_ = now;
-  // All bytes of a stranger count, because it can fill the memory slowly, too.
+  // All bytes of an unauthenticated client count, because it can fill the memory slowly, too.
   for (auto& [peer, connection] : connections_) {
-    if (!connection.is_stranger) connection.sent_bytes_before = InfoOf(connection.fd).tcpi_bytes_received;
+    if (!connection.is_unauthenticated)
+      connection.sent_bytes_before = InfoOf(connection.fd).tcpi_bytes_received;
   }
 }
 
@@ -439,30 +441,31 @@ void ConnectionGuard::CloseSenders(uint64_t excess_bytes, absl::Time now) {
     const Connection& connection = entry.second;
     const uint64_t sent_bytes = InfoOf(connection.fd).tcpi_bytes_received - connection.sent_bytes_before;
     if (connection.MayBeClosed() && sent_bytes >= options_.sent_bytes_min)
-      senders.emplace_back(connection.is_stranger, sent_bytes, &entry);
+      senders.emplace_back(connection.is_unauthenticated, sent_bytes, &entry);
   }
   std::sort(senders.begin(), senders.end(), std::greater<>());
   const std::string why =
       absl::StrCat("memory is low: the process is reaching --memory-bytes-max, ", options_.process_bytes_max,
                    " bytes; send less at once, or raise that option");
-  // The memory of closed strangers takes time to return, so the other clients are spared for a while. That
-  // ends far above the limit, or a few strangers could shield a client that fills the memory.
+  // The memory of closed unauthenticated clients takes time to return, so the other clients are spared for a
+  // while. That ends far above the limit, or a few unauthenticated clients could shield a client that fills
+  // the memory.
   const bool is_far_above = excess_bytes > options_.process_bytes_max / 2;
   // The server's own work, such as a large Redis command, can grow fast but stays within the limit. Clients
   // that have sent little in total are not its cause.
   uint64_t grpc_bytes = 0;
-  for (const auto& [is_stranger, sent_bytes, entry] : senders)
+  for (const auto& [is_unauthenticated, sent_bytes, entry] : senders)
     grpc_bytes += entry->second.is_grpc ? sent_bytes : 0;
   const bool is_own_work =
       grpc_bytes < options_.process_bytes_max / 128 && ResidentBytes() <= options_.process_bytes_max;
   size_t closed = 0;
-  for (const auto& [is_stranger, sent_bytes, entry] : senders) {
-    if (!is_stranger && is_own_work) return;
+  for (const auto& [is_unauthenticated, sent_bytes, entry] : senders) {
+    if (!is_unauthenticated && is_own_work) return;
     // The requests of the other protocols have limits of their own, so they are hardly the cause.
-    if (!is_stranger && !entry->second.is_grpc && !is_far_above) continue;
+    if (!is_unauthenticated && !entry->second.is_grpc && !is_far_above) continue;
     if (closed++ >= options_.senders_min && excess_bytes == 0) return;
-    if (is_stranger) strangers_blamed_until_ = now + absl::Milliseconds(options_.recent_ms);
-    if (!is_stranger && now < strangers_blamed_until_ && !is_far_above) return;
+    if (is_unauthenticated) unauthenticated_blamed_until_ = now + absl::Milliseconds(options_.recent_ms);
+    if (!is_unauthenticated && now < unauthenticated_blamed_until_ && !is_far_above) return;
     excess_bytes -= std::min(excess_bytes, sent_bytes);
     Close(entry, why);
   }

@@ -2,21 +2,20 @@
 //
 // gRPC does not limit them, so a few hostile clients could stop a server before it has authenticated
 // them. The guard closes connections that exceed a limit, and logs why. An honest client that loses its
-// connection connects again. A connection is a stranger's until it has authenticated. The guard's checks
-// never close a link from another member.
+// connection connects again. The guard's checks never close a link from another member.
 //
 // Number: the clients that have authenticated first keep up to three quarters of the allowed connections, and
-// never lose them to a newcomer. Strangers and later clients share the rest of that part, and at least an
-// eighth of all. Beyond that, the address with the most connections in this group loses its most idle ones.
-// So a member, a health check or an operator always gets in. The Redis port limits the number of its clients
-// itself.
+// never lose them to a newcomer. Unauthenticated and later clients share the rest of that part, and at least
+// an eighth of all. Beyond that, the address with the most connections in this group loses its most idle
+// ones. So a member, a health check or an operator always gets in. The Redis port limits the number of its
+// clients itself.
 //
 // Dead hosts: a connection is closed if the other host no longer acknowledges packets. The kernel of a client
 // that is only busy still does so.
 //
 // Memory: when the process is about to use too much, the connections that send the most are closed, those of
-// strangers first. This limits the memory that BufferBudget cannot see, because it is inside gRPC: unfinished
-// requests, or streams that a client opens and resets at once (CVE-2023-44487).
+// unauthenticated clients first. This limits the memory that BufferBudget cannot see, because it is inside
+// gRPC: unfinished requests, or streams that a client opens and resets at once (CVE-2023-44487).
 //
 // Floods: a gRPC connection is reset if it keeps the server busy and completes no authorised call. gRPC does
 // not tell what a connection costs, so the guard compares the processor time of the whole process with the
@@ -102,22 +101,23 @@ class ConnectionGuard {
   // name.
   std::string Add(int fd, absl::string_view prefix = "");
   // Whether the client has yet to authenticate. True for an unknown connection.
-  bool IsStranger(absl::string_view peer) const;
+  bool IsUnauthenticated(absl::string_view peer) const;
   // Closes the connection, because its client may have a better certificate by now, and can present it only
-  // on a new connection. A stranger's recent connection stays, so that the client learns the reason.
+  // on a new connection. An unauthenticated client's recent connection stays, so that the client learns the
+  // reason.
   void OnCertificateRefused(absl::string_view peer);
   // Without a closer, the guard resets the connection, which tells the client no reason.
   void SetCloser(absl::string_view peer, Closer closer);
   // Call it before anything that a closer uses is destroyed.
   void DropClosers();
-  // Reports that a client has authenticated. Unless there are strangers, it takes no lock and does not call
-  // `peer`.
+  // Reports that a client has authenticated. Unless there are unauthenticated clients, it takes no lock and
+  // does not call `peer`.
   void Trust(absl::FunctionRef<std::string()> peer);
-  // For a connection that passes to another client: it is a stranger's again, and has sent nothing.
+  // For a connection that passes to another client: it is unauthenticated again, and has sent nothing.
   void ForgetClient(absl::string_view peer);
   // The connection no longer counts towards connections_max, because its owner has a limit of its own.
   void Exempt(absl::string_view peer);
-  // For a connection that this server passes on over `fd`: it is also closed if the host behind `fd` is dead.
+  // For a connection that this server forwards over `fd`: it is also closed if the host behind `fd` is dead.
   void SetOutbound(absl::string_view peer, int fd);
   // The connection counts as a link from another member while the result exists.
   std::shared_ptr<void> ProtectLink(absl::string_view peer);
@@ -146,7 +146,7 @@ class ConnectionGuard {
     uint64_t sent_bytes_before = 0;  // By the client, when the process last had enough memory.
     bool is_reset = false;           // The owner still has to close the descriptor.
     bool is_grpc = false;
-    bool is_stranger = true;
+    bool is_unauthenticated = true;
     bool is_exempt = false;
     int outbound_fd = -1;
     uint64_t trust_number = 0;      // Rises in the order in which clients authenticate.
@@ -199,13 +199,13 @@ class ConnectionGuard {
   bool has_new_ ABSL_GUARDED_BY(mutex_) = false;  // Since the last check of their number.
   absl::flat_hash_map<uint64_t, Offences> offences_ ABSL_GUARDED_BY(mutex_);  // By network.
   std::atomic<uint64_t> calls_{0};                                            // For SampleCall.
-  std::atomic<uint64_t> answers_{0};        // Since the last check for floods.
-  std::atomic<bool> has_suspects_{false};   // After that check.
-  std::atomic<bool> has_strangers_{false};  // Written under the mutex. May be true without a stranger.
+  std::atomic<uint64_t> answers_{0};              // Since the last check for floods.
+  std::atomic<bool> has_suspects_{false};         // After that check.
+  std::atomic<bool> has_unauthenticated_{false};  // Written under the mutex. May be stale if true.
   // Guard thread only.
   uint64_t hosts_checked_ms_ = 0;
-  uint64_t usual_bytes_ = 0;                                  // A moving average of the resident memory.
-  absl::Time strangers_blamed_until_ = absl::InfinitePast();  // For a lack of memory.
+  uint64_t usual_bytes_ = 0;  // A moving average of the resident memory.
+  absl::Time unauthenticated_blamed_until_ = absl::InfinitePast();    // For a lack of memory.
   absl::Duration processor_time_ = options_.floods.processor_time();  // At the last check for floods.
   absl::Duration credit_;                          // The explained time that earlier checks have not used up.
   absl::Time alert_until_ = absl::InfinitePast();  // Until then, checks follow each other without a pause.

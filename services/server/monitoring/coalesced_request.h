@@ -20,7 +20,7 @@ class CoalescedRequest {
  public:
   // The answering thread calls this function once, even if no caller waits any more.
   using AnswerFn = std::function<void(Answer)>;
-  // Passes the request on. Must not block.
+  // Forwards the request. Must not block.
   using PostFn = std::function<void(AnswerFn)>;
 
   explicit CoalescedRequest(PostFn post) : post_(std::move(post)) {}

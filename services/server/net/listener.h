@@ -32,7 +32,7 @@ enum class Protocol {
   kHttp,       // Anything else in plain text.
   kGrpcTls,    // TLS by a client that supports only HTTP/2.
   kHttpTls,    // TLS by any other client. All of them support HTTP/1.1.
-  kTunnel,     // A Redis connection that another node passes on. It begins with kTunnelBegin.
+  kTunnel,     // A Redis connection that another node forwards. It begins with kTunnelBegin.
   kTunnelTls,  // The same within TLS. The node offers the protocol kTunnelAlpn.
 };
 

@@ -149,7 +149,7 @@ absl::Status MemoryStorage::Commit(const WriteBatch& batch, Durability) {
   return absl::OkStatus();
 }
 
-absl::Status MemoryStorage::Flush() {
+absl::Status MemoryStorage::Fsync() {
   absl::MutexLock lock(&mutex_);
   return CheckWritable();
 }

@@ -26,7 +26,7 @@ namespace lamppost::kv {
 // just such a number. Values that none of them can see are dropped at the next commit, or when the last view
 // that needs them is destroyed.
 //
-// Nothing outlives the process, not even after Commit or Flush. Everything but Commit is thread-safe.
+// Nothing outlives the process, not even after Commit or Fsync. Everything but Commit is thread-safe.
 class MemoryStorage : public Storage {
  public:
   static constexpr size_t kScratchBlocksMax = 64;
@@ -41,9 +41,9 @@ class MemoryStorage : public Storage {
                                       absl::string_view end) const override;
   std::unique_ptr<StoreReader> Snapshot() const override;
   absl::Status Commit(const WriteBatch& batch, Durability durability) override;
-  absl::Status Flush() override;
+  absl::Status Fsync() override;
 
-  // Makes the next Commit or Flush fail with this status, without applying the batch. Afterwards the store
+  // Makes the next Commit or Fsync fail with this status, without applying the batch. Afterwards the store
   // rejects writes until ClearFailure, which simulates a restart of the process.
   void FailNextCommits(absl::Status status);
   void ClearFailure();

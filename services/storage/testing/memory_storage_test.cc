@@ -61,17 +61,17 @@ TEST(MemoryStorageTest, AFailedCommitChangesNothingAndStopsWrites) {
   const absl::Status second = Put(storage, "x", "2");
   EXPECT_EQ(second.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(ErrorReason(second), "STORAGE_FAILED");
-  EXPECT_EQ(storage.Flush().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_EQ(storage.Fsync().code(), absl::StatusCode::kFailedPrecondition);
 
   storage.ClearFailure();
   EXPECT_TRUE(Put(storage, "x", "3").ok());
   EXPECT_EQ(*storage.Get(Space::kData, "x"), "3");
 }
 
-TEST(MemoryStorageTest, AFailedFlushStopsWrites) {
+TEST(MemoryStorageTest, AFailedFsyncStopsWrites) {
   MemoryStorage storage;
   storage.FailNextCommits(absl::UnavailableError("fsync"));
-  EXPECT_EQ(storage.Flush().code(), absl::StatusCode::kUnavailable);
+  EXPECT_EQ(storage.Fsync().code(), absl::StatusCode::kUnavailable);
   EXPECT_EQ(Put(storage, "x", "1").code(), absl::StatusCode::kFailedPrecondition);
 }
 

@@ -1,4 +1,4 @@
-// A gRPC proxy that passes all calls on to one server, and records their messages.
+// A gRPC proxy that forwards all calls to one server, and records their messages.
 #ifndef LAMPPOST_TESTS_INTEGRATION_TESTING_CALL_RECORDER_H_
 #define LAMPPOST_TESTS_INTEGRATION_TESTING_CALL_RECORDER_H_
 
@@ -122,7 +122,7 @@ class CallRecorder : public grpc::CallbackGenericService {
     grpc::ByteBuffer request_;
     grpc::ByteBuffer response_;
     absl::Mutex mutex_;
-    bool has_ended_ ABSL_GUARDED_BY(mutex_) = false;  // No further request is passed on.
+    bool has_ended_ ABSL_GUARDED_BY(mutex_) = false;  // No further request is forwarded.
   };
 
   grpc::ServerGenericBidiReactor* CreateReactor(grpc::GenericCallbackServerContext* context) override {

@@ -88,7 +88,7 @@ class Recording(io.BufferedReader):
 
 
 class Tap(socketserver.ThreadingTCPServer):
-    """Passes commands on to a node. Notes when each XACK was answered, and when each delivery was requested.
+    """Forwards commands to a node. Notes when each XACK was answered, and when each delivery was requested.
 
     It also holds the producers back, so that no backlog grows on a slow machine.
     """

@@ -69,9 +69,9 @@ void RepliesAreDurable::OnReply(NodeIndex node, const Request&, const Reply& rep
     return;
   Compared();
   for (const Origin& member : facts().node(node).state().epoch.in_sync) {
-    if (!facts().node(NodeOfId(member.node_id)).flushed_writes().Covers(version))
+    if (!facts().node(NodeOfId(member.node_id)).fsynced_writes().Covers(version))
       Violated(
-          absl::StrCat(ToString(version), " is acknowledged before ", member.node_id, " has flushed it"));
+          absl::StrCat(ToString(version), " is acknowledged before ", member.node_id, " has fsynced it"));
   }
 }
 

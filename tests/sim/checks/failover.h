@@ -12,7 +12,7 @@
 
 namespace lamppost::sim {
 
-// With sync, the whole in-sync set has flushed a write before its reply leaves.
+// With sync, the whole in-sync set has fsynced a write before its reply leaves.
 class RepliesAreDurable : public Check {
  public:
   RepliesAreDurable(const Facts* facts, Findings* findings) : Check("durable", facts, findings) {}

@@ -9,14 +9,14 @@ namespace lamppost::sim {
 void OutputsAreDurable::OnCommitted(NodeIndex node, const kv::Output& output) {
   if (output.batch.empty()) return;
   const kv::Replicator& replicator = facts().node(node).replicator();
-  states_[node].push_back({facts().node(node).disk().FlushMark(), replicator.local_state().clock_limit,
+  states_[node].push_back({facts().node(node).disk().FsyncMark(), replicator.local_state().clock_limit,
                            replicator.local_state().incarnation, replicator.version_vector()});
   states_[node].back().writes.RaiseAll(replicator.data_state().received);
 }
 
-void OutputsAreDurable::OnFlushed(NodeIndex node) {
+void OutputsAreDurable::OnFsynced(NodeIndex node) {
   std::deque<State>& states = states_[node];
-  while (states.size() > 1 && facts().node(node).disk().IsFlushedUpTo(states[1].flush_mark))
+  while (states.size() > 1 && facts().node(node).disk().IsFsyncedUpTo(states[1].fsync_mark))
     states.pop_front();
 }
 
@@ -32,21 +32,21 @@ void OutputsAreDurable::CheckClock(NodeIndex node, const Timestamp& shown) {
 
 void OutputsAreDurable::CheckIncarnation(NodeIndex node, const Timestamp& shown) {
   if (shown.origin.incarnation > states_[node].front().incarnation && shown.origin.node_id == NodeId(node))
-    Violated(absl::StrCat("node ", NodeId(node), " shows an incarnation that it has not flushed"));
+    Violated(absl::StrCat("node ", NodeId(node), " shows an incarnation that it has not fsynced"));
 }
 
 void OutputsAreDurable::CheckWrites(NodeIndex node, const kv::VersionVector& shown) {
   const kv::VersionVector& durable = states_[node].front().writes;
   if (facts().plan().durability != kv::Durability::kSync || shown.IsCoveredBy(durable)) return;
   Violated(absl::StrCat("node ", NodeId(node), " shows the writes {", ToString(shown),
-                        "}, but has flushed only {", ToString(durable), "}"));
+                        "}, but has fsynced only {", ToString(durable), "}"));
 }
 
 void OutputsAreDurable::OnReleased(NodeIndex node) {
   CheckWrites(node, facts().node(node).view().last_writes);
 }
 
-// A primary and its in-sync replica flush at the same time, and the check "durable" judges the replies.
+// A primary and its in-sync replica fsync at the same time, and the check "durable" judges the replies.
 void OutputsAreDurable::OnSent(const Packet& packet) {
   const Node& sender = facts().node(packet.from);
   const bool is_in_sync = facts().plan().IsPair() && sender.state().epoch.in_sync.size() == 2;

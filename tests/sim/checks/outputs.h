@@ -13,21 +13,21 @@ namespace lamppost::sim {
 // Each message and reply shows only a counter and an incarnation that its node has on stable storage. With
 // kSync, the same holds for the writes that it shows, and for those that a watch can see.
 //
-// The check asks the disk what is flushed, so it needs neither a power failure nor the node's own view.
+// The check asks the disk what is fsynced, so it needs neither a power failure nor the node's own view.
 class OutputsAreDurable : public Check {
  public:
   OutputsAreDurable(const Facts* facts, Findings* findings)
       : Check("outputs", facts, findings), states_(facts->size()) {}
   void OnStarted(NodeIndex node) override { states_[node] = {State()}; }
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
-  void OnFlushed(NodeIndex node) override;
+  void OnFsynced(NodeIndex node) override;
   void OnReleased(NodeIndex node) override;
   void OnSent(const Packet& packet) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
 
  private:
   struct State {
-    uint64_t flush_mark = 0;
+    uint64_t fsync_mark = 0;
     uint64_t clock_limit = 0;
     uint64_t incarnation = 0;
     kv::VersionVector writes;  // Including those of unfinished Syncs.
@@ -37,7 +37,7 @@ class OutputsAreDurable : public Check {
   void CheckIncarnation(NodeIndex node, const Timestamp& shown);
   void CheckWrites(NodeIndex node, const kv::VersionVector& shown);
 
-  // By node: the state after its latest flushed batch, and after each later one.
+  // By node: the state after its latest fsynced batch, and after each later one.
   std::vector<std::deque<State>> states_;
 };
 

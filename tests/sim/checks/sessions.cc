@@ -141,7 +141,7 @@ void ReplicasHoldTheWrite::OnReleased(NodeIndex node) {
     Compared();
     const size_t required = std::max(answered.result.replicas, answered.proposal.replicas);
     if (required == 1 && facts().plan().durability == kv::Durability::kInterval)
-      continue;  // Not flushed yet.
+      continue;  // Not fsynced yet.
     size_t holders = 0;
     for (NodeIndex other = 0; other < facts().size(); ++other) holders += Holds(other, answered) ? 1 : 0;
     if (holders >= required) continue;

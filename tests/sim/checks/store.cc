@@ -249,7 +249,7 @@ void NothingDependsOnAFailedCommit::OnSentAfterFailure(NodeIndex node) {
   Violated(absl::StrCat("node ", NodeId(node), " continues although its disk has rejected a batch"));
 }
 
-// A new process takes all of its data for durable, and flushes that data before it serves.
+// A new process takes all of its data for durable, and fsyncs that data before it serves.
 void StableIsDurableEverywhere::OnCommitted(NodeIndex node, const kv::Output&) {
   if (facts().AnyDiskLost() || !facts().node(node).IsServing()) return;
   const uint64_t stable = facts().node(node).replicator().Stable();

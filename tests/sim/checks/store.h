@@ -36,7 +36,7 @@ class AcknowledgedWritesSurvive : public Check {
 
 // Batches are whole (docs/internals/protocol.md): a node that serves reads and has one version of a batch
 // also has the others, or higher ones. Until its version vector covers the batch, it may lack a key that a
-// higher version has replaced, or that a full Sync had not yet brought to the node that passed the batch on,
+// higher version has replaced, or that a full Sync had not yet brought to the node that relayed the batch,
 // or that was lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a
 // full node, or the first keys of a repair (repair_of_an_interrupted_catch_up.plan).
 class BatchesAreWhole : public Check {
@@ -76,7 +76,7 @@ class DeletedKeysStayDeleted : public Check {
 };
 
 // I6 and I12: every stored version is exactly what its writer wrote. Damaged data on disks and in messages is
-// rejected, not passed on.
+// rejected, not relayed.
 class StoredValuesWereWritten : public Check {
  public:
   StoredValuesWereWritten(const Facts* facts, Findings* findings) : Check("I12", facts, findings) {}

@@ -14,7 +14,7 @@
 
 namespace lamppost::kv {
 
-// What the Redis port does with its connections. A gRPC call on keys runs with kExecute, is passed on with
+// What the Redis port does with its connections. A gRPC call on keys runs with kExecute, is forwarded with
 // kTunnel, and otherwise fails with NoPrimary.
 struct Route {
   enum class Kind : uint8_t {
@@ -23,7 +23,7 @@ struct Route {
     // The primary reads no further requests, delivers the outstanding replies, closes its connections, and
     // then calls Failover::Drained. New connections wait unread.
     kDrain,
-    kTunnel,  // Connections are passed on to the peer, which is the primary.
+    kTunnel,  // Connections are forwarded to the peer, which is the primary.
     // The node has not been allowed to serve for a while, and no timer will change that; or it is in a long
     // undo. Each request gets an error on which clients retry, with FailoverStatus::detail. The error needs
     // no Clearance.

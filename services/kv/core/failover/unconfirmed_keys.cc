@@ -14,9 +14,9 @@ std::vector<KeyHash> WrittenKeys(absl::Span<const KeyChange> changes) {
 }
 
 void UnconfirmedKeys::Add(Commit commit, const Route& route) {
-  // A replica runs no commands, and flushes all of its data with the epoch that makes it the primary.
+  // A replica runs no commands, and fsyncs all of its data with the epoch that makes it the primary.
   if (route.kind == Route::Kind::kTunnel) commit.keys.clear();
-  if (commit.keys.empty()) commit.flush = 0;
+  if (commit.keys.empty()) commit.fsync = 0;
   if (std::exchange(route_version_, route.version) != route.version) {
     // The new position covers the earlier writes. With a new incarnation, it can be lower than theirs.
     for (Commit& earlier : commits_) earlier.position = 0;
@@ -28,10 +28,10 @@ void UnconfirmedKeys::Add(Commit commit, const Route& route) {
   for (const KeyHash key : commits_.back().keys) numbers_[key] = latest();
 }
 
-void UnconfirmedKeys::Confirm(uint64_t flushed, const Clearance& clearance) {
+void UnconfirmedKeys::Confirm(uint64_t fsynced, const Clearance& clearance) {
   for (; !commits_.empty(); commits_.pop_front()) {
     const Commit& commit = commits_.front();
-    if (commit.flush > flushed || commit.position > clearance.confirmed) return;
+    if (commit.fsync > fsynced || commit.position > clearance.confirmed) return;
     ++confirmed_;
     for (const KeyHash key : commit.keys) {
       const auto it = numbers_.find(key);

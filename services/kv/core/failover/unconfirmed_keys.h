@@ -1,8 +1,9 @@
 // Decides which commit a Redis reply waits for: the latest unconfirmed one that has changed one of its keys.
 //
 // A commit is *confirmed* once it is as durable as the node's mode requires, and the in-sync replica has
-// confirmed the Redis writes up to it. Until then, a fail-over or a power failure can take it back. Commits
-// are confirmed in order. Amazon MemoryDB tracks its keys in the same way (Y. Taleb et al., SIGMOD 2024).
+// confirmed the undoable writes up to it. Until then, a fail-over or a power failure can take it back.
+// Commits are confirmed in order. Amazon MemoryDB tracks its keys in the same way (Y. Taleb et al., SIGMOD
+// 2024).
 //
 // A key enters the set before its write can be read, and a reader looks it up after reading. So a reader that
 // has seen a write either finds the key, or the write is confirmed. The set is bounded, because a client gets
@@ -30,15 +31,15 @@ class UnconfirmedKeys {
  public:
   struct Commit {
     std::vector<KeyHash> keys;  // WrittenKeys of its output.
-    uint64_t flush = 0;         // CommitPipeline::awaited_by_next_writes.
+    uint64_t fsync = 0;         // CommitPipeline::awaited_by_next_writes.
     uint64_t position = 0;      // Failover::position; 0 without a Failover.
   };
 
   // Call it before the commit of each group, with the route at the end of that group. With a new version of
   // the route, all replies wait for this commit, because the replica may lack any key of a new primary.
   void Add(Commit commit, const Route& route);
-  // flushed: as CommitPipeline::flushed. Publish the route of the latest Add before the new confirmed().
-  void Confirm(uint64_t flushed, const Clearance& clearance);
+  // fsynced: as CommitPipeline::fsynced. Publish the route of the latest Add before the new confirmed().
+  void Confirm(uint64_t fsynced, const Clearance& clearance);
 
   // Returns the *commit number* of a reply that shows these keys. It may leave once confirmed() has reached
   // that number, and while the lease lasts.

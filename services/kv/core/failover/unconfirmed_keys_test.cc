@@ -9,8 +9,8 @@ class UnconfirmedKeysTest : public ::testing::Test {
  protected:
   UnconfirmedKeysTest() { route_.kind = Route::Kind::kExecute; }
 
-  void Write(absl::string_view key, uint64_t flush, uint64_t position) {
-    keys_.Add({{HashOfKey(key)}, flush, position}, route_);
+  void Write(absl::string_view key, uint64_t fsync, uint64_t position) {
+    keys_.Add({{HashOfKey(key)}, fsync, position}, route_);
   }
   bool Waits(absl::string_view key) const {
     KeySet read;

@@ -14,7 +14,7 @@ namespace {
 // After this time, a group takes no further undoable write, so that slow ones do not delay all replies.
 constexpr uint64_t kGroupMs = 100;
 constexpr uint64_t kLongWriteWaitMs = 1000;
-constexpr uint64_t kShortFlushMs = 5;
+constexpr uint64_t kShortFsyncMs = 5;
 constexpr size_t kBusyWrites = 8;
 
 absl::Status DiskFull(const RawNode::FreeSpace& space) {
@@ -233,19 +233,19 @@ absl::Status RawNode::Commit(const std::function<void()>& on_written) {
   return pipeline_.Commit(&output_, on_written);
 }
 
-void RawNode::EndFlush(uint64_t commit) {
-  const uint64_t before = pipeline_.flushed();
-  pipeline_.EndFlush(commit, NowMs());
-  has_flushed_ |= pipeline_.flushed() > before;
+void RawNode::EndFsync(uint64_t commit) {
+  const uint64_t before = pipeline_.fsynced();
+  pipeline_.EndFsync(commit, NowMs());
+  has_fsynced_ |= pipeline_.fsynced() > before;
 }
 
-// A heartbeat or a call to the witness shows the stored state of the fail-over, so both wait for its flush.
+// A heartbeat or a call to the witness shows the stored state of the fail-over, so both wait for its fsync.
 RawNode::Ready RawNode::TakeReady() {
   Ready ready;
   ready.sendable = pipeline_.TakeSendable();
-  ready.flush = pipeline_.BeginFlush(NowMs());
+  ready.fsync = pipeline_.BeginFsync(NowMs());
   if (!is_in_group_ || pipeline_.IsBlocked()) return ready;
-  is_in_group_ = has_flushed_ = false;
+  is_in_group_ = has_fsynced_ = false;
   ready.output = std::exchange(output_, Output());
   ready.announced_key_changes = std::exchange(announced_key_changes_, 0);
   if (!has_decided_) return ready;
@@ -254,20 +254,20 @@ RawNode::Ready RawNode::TakeReady() {
   return ready;
 }
 
-absl::Status RawNode::CommitAndFlush() {
+absl::Status RawNode::CommitAndFsync() {
   output_.urgency = Urgency::kMustBeStable;
   absl::Status status = Commit();
   while (status.ok() && is_in_group_) {
-    const std::optional<uint64_t> commit = TakeReady().flush;
-    if (commit) status = storage_->Flush();
-    if (commit && status.ok()) EndFlush(*commit);
+    const std::optional<uint64_t> commit = TakeReady().fsync;
+    if (commit) status = storage_->Fsync();
+    if (commit && status.ok()) EndFsync(*commit);
   }
   return status;
 }
 
 // Long steps.
 
-// A step without progress gets as long as a flush. It may be one, because RocksDB syncs when it begins a new
+// A step without progress gets as long as an fsync. It may be one, because RocksDB syncs when it begins a new
 // log.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
@@ -310,7 +310,7 @@ void RawNode::ReportFreeSpace(const FreeSpace& space) {
 }
 
 bool RawNode::MaySkipGroup() {
-  return std::exchange(has_flushed_, false) && NowMs() < began_ms_ + kShortFlushMs &&
+  return std::exchange(has_fsynced_, false) && NowMs() < began_ms_ + kShortFsyncMs &&
          replicator_->held_replies().empty();
 }
 
@@ -324,7 +324,7 @@ uint64_t RawNode::NextTimeoutMs() const {
 }
 
 bool RawNode::ShouldGatherWrites(size_t unanswered) const {
-  return pipeline_.IsSaturated() || (unanswered >= kBusyWrites && pipeline_.awaited() > pipeline_.flushed());
+  return pipeline_.IsSaturated() || (unanswered >= kBusyWrites && pipeline_.awaited() > pipeline_.fsynced());
 }
 
 }  // namespace lamppost::kv

@@ -13,11 +13,11 @@
 //   node.Stage();
 //   node.Commit();
 //   do {
-//     // Report finished flushes with EndFlush, and carry out TakeReady().
+//     // Report finished fsyncs with EndFsync, and carry out TakeReady().
 //   } while (node.IsInGroup());
 //
-// Any of these calls may take long, and the host calls KeepAlive meanwhile. Flushes also end between groups,
-// so it calls TakeReady there, too. The first group takes no inputs. After a failed commit or flush, the node
+// Any of these calls may take long, and the host calls KeepAlive meanwhile. Fsyncs also end between groups,
+// so it calls TakeReady there, too. The first group takes no inputs. After a failed commit or fsync, the node
 // must not be used again.
 //
 // Pure; not thread-safe.
@@ -86,7 +86,7 @@ class RawNode {
   // What the host has to do now, in this order.
   struct Ready {
     CommitPipeline::Sendable sendable;
-    std::optional<uint64_t> flush;  // Run Storage::Flush, and then pass this number to EndFlush.
+    std::optional<uint64_t> fsync;  // Run Storage::Fsync, and then pass this number to EndFsync.
     // Set once the group has ended: its output without the parts that `sendable` carries. Publish the route
     // first. The replies that are left belong to undoable writes.
     std::optional<Output> output;
@@ -135,13 +135,13 @@ class RawNode {
   UnconfirmedKeys::Commit StagedCommit() const;
   // Returns the Syncs that the host may send before Commit.
   std::vector<OutgoingMessage> TakeEarlySyncs() { return pipeline_.TakeEarlySyncs(&output_); }
-  // As CommitPipeline::Commit. Until on_written, another thread may call KeepAlive and EndFlush.
+  // As CommitPipeline::Commit. Until on_written, another thread may call KeepAlive and EndFsync.
   absl::Status Commit(const std::function<void()>& on_written = nullptr);
   // REQUIRES: the group is committed, or there is none.
   Ready TakeReady();
-  // For a host without threads: commits, flushes and ends the group. All of its output may then leave.
-  // REQUIRES: no flush is running.
-  absl::Status CommitAndFlush();
+  // For a host without threads: commits, fsyncs and ends the group. All of its output may then leave.
+  // REQUIRES: no fsync is running.
+  absl::Status CommitAndFsync();
   bool IsInGroup() const { return is_in_group_; }
   bool IsGroupFull() const { return replicator_->written_bytes() > full_at_bytes_; }
   // Whether the next undoable write would have to wait for a later group.
@@ -183,9 +183,9 @@ class RawNode {
   // Thread-safe. It must have observed the counter of a request before Propose, and have followed that of a
   // peer's message before Receive or ReceiveAnswer.
   LamportClock* clock() const { return replicator_->clock(); }
-  void EndFlush(uint64_t commit);
+  void EndFsync(uint64_t commit);
   // Call it every few milliseconds while a group takes long. Returns nothing if the node counts as hanging.
-  // Otherwise it first runs `feed`, which passes on the waiting inputs of the fail-over, if it can take them.
+  // Otherwise it first runs `feed`, which forwards the waiting inputs of the fail-over, if it can take them.
   std::optional<Failover::Liveness> KeepAlive(Progress progress, absl::FunctionRef<void()> feed);
   // For a long command, after KeepAlive. Returns why it should be aborted, or null.
   const char* WhyAbortCommand() const;
@@ -198,12 +198,12 @@ class RawNode {
   void ReportFreeSpace(const FreeSpace& space);
   void SetKeyEvents(bool is_on) { replicator_->key_changes()->set_has_events(is_on); }  // See KeyChanges.
   void ReportDamage() { judge_->ReportDamage(); }
-  // Whether the host was woken only by the end of a short flush, which needs no group. Any other reason for a
+  // Whether the host was woken only by the end of a short fsync, which needs no group. Any other reason for a
   // group ends the next wait.
   bool MaySkipGroup();
   // How long the next group may wait for inputs.
   uint64_t NextTimeoutMs() const;
-  // Whether new writes should gather for a moment, because a group and its flush take as much processor time
+  // Whether new writes should gather for a moment, because a group and its fsync take as much processor time
   // as tens of writes. unanswered: the writes without a reply.
   bool ShouldGatherWrites(size_t unanswered) const;
 
@@ -240,7 +240,7 @@ class RawNode {
   Host host_;
   NodeState state_ = NodeState::kDecidingIncarnation;
   bool is_disk_full_ = false;
-  bool has_flushed_ = false;  // Since the latest group, or the latest MaySkipGroup.
+  bool has_fsynced_ = false;  // Since the latest group, or the latest MaySkipGroup.
 
   std::deque<Write> waiting_;
   Backlog backlog_;

@@ -43,7 +43,7 @@ class RawNodeTest : public ::testing::Test {
     node_->RunWaitingWrites();
     std::vector<ProposalId> ids;
     for (const Reply& reply : node_->Stage()->replies) ids.push_back(reply.id);
-    EXPECT_TRUE(node_->CommitAndFlush().ok());
+    EXPECT_TRUE(node_->CommitAndFsync().ok());
     return ids;
   }
 

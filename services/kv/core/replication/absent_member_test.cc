@@ -197,7 +197,7 @@ TEST_F(AbsentMemberTest, TheSoleAuthorityRemovesTheValuesOfAllNodesAtOnceButKeep
 }
 
 // B has become the primary without the removal, and its wall clock is behind.
-TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeARedisWrite) {
+TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeAClientsWrite) {
   PutField(kA, "cart", "tea", "1");
   Expire(kA, "cart", 8000);
   Settle();

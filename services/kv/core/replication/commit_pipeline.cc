@@ -10,15 +10,15 @@ namespace {
 
 // Beyond these, the driver waits for the disk, so its own queue fills up and rejects further writes.
 constexpr size_t kHeldOutputsMax = 8192;
-constexpr uint64_t kUnflushedBytesMax = uint64_t{8} << 20;
+constexpr uint64_t kDirtyBytesMax = uint64_t{8} << 20;
 
 }  // namespace
 
 // They are those that would leave right after the commit. A trace names its messages before they leave.
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
-  const bool waits_for_flush = output->urgency == Urgency::kMustBeStable || urgent_ > flushed_;
-  if (output->batch.bytes() < replicator_->options().window_bytes || waits_for_flush ||
+  const bool waits_for_fsync = output->urgency == Urgency::kMustBeStable || urgent_ > fsynced_;
+  if (output->batch.bytes() < replicator_->options().window_bytes || waits_for_fsync ||
       !output->trace.points.empty() || !replicator_->CanCommit())
     return early;
   for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
@@ -78,63 +78,62 @@ void CommitPipeline::Hold(Output* output) {
   std::erase_if(output->replies, [](const Reply& reply) { return !reply.is_undoable; });
 }
 
-// A reservation is flushed at once, so that it is usually durable before an output needs it.
-std::optional<uint64_t> CommitPipeline::BeginFlush(uint64_t now_ms) {
+// A reservation is fsynced at once, so that it is usually durable before an output needs it.
+std::optional<uint64_t> CommitPipeline::BeginFsync(uint64_t now_ms) {
   const uint64_t wanted = std::max(awaited_, clock_limits_.empty() ? 0 : clock_limits_.back().commit);
-  const bool is_due = wanted > LatestFlushBegun() || NextTimeoutMs(now_ms) == 0;
-  if (!is_due || flushes_.size() == kFlushesMax) return std::nullopt;
-  if (flushes_.empty()) progress_ms_ = now_ms;
-  flush_due_ms_ = now_ms + replicator_->options().flush_interval_ms;
-  flushes_.push_back({committed_, committed_bytes_, replicator_->version_vector()});
+  const bool is_due = wanted > LatestFsyncBegun() || NextTimeoutMs(now_ms) == 0;
+  if (!is_due || fsyncs_.size() == kFsyncsMax) return std::nullopt;
+  if (fsyncs_.empty()) progress_ms_ = now_ms;
+  fsync_due_ms_ = now_ms + replicator_->options().fsync_interval_ms;
+  fsyncs_.push_back({committed_, committed_bytes_, replicator_->version_vector()});
   return committed_;
 }
 
-void CommitPipeline::EndFlush(uint64_t commit, uint64_t now_ms) {
-  const auto flush = std::find_if(flushes_.begin(), flushes_.end(),
-                                  [commit](const Flush& each) { return each.commit == commit; });
-  LAMPPOST_CHECK(flush != flushes_.end(), "only a flush that has begun can end");
-  flush->has_ended = true;
-  for (; !flushes_.empty() && flushes_.front().has_ended; flushes_.pop_front()) {
-    flushed_ = flushes_.front().commit;
-    flushed_bytes_ = flushes_.front().committed_bytes;
+void CommitPipeline::EndFsync(uint64_t commit, uint64_t now_ms) {
+  const auto fsync = std::find_if(fsyncs_.begin(), fsyncs_.end(),
+                                  [commit](const Fsync& each) { return each.commit == commit; });
+  LAMPPOST_CHECK(fsync != fsyncs_.end(), "only an fsync that has begun can end");
+  fsync->has_ended = true;
+  for (; !fsyncs_.empty() && fsyncs_.front().has_ended; fsyncs_.pop_front()) {
+    fsynced_ = fsyncs_.front().commit;
+    fsynced_bytes_ = fsyncs_.front().committed_bytes;
     progress_ms_ = now_ms;
-    replicator_->Flushed(flushes_.front().version_vector);
+    replicator_->Fsynced(fsyncs_.front().version_vector);
   }
-  for (; !clock_limits_.empty() && clock_limits_.front().commit <= flushed_; clock_limits_.pop_front())
+  for (; !clock_limits_.empty() && clock_limits_.front().commit <= fsynced_; clock_limits_.pop_front())
     replicator_->clock()->Reserve(clock_limits_.front().item);
 }
 
 template <typename Item>
-void CommitPipeline::TakeFlushed(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const {
-  for (; !held->empty() && held->front().commit <= flushed_; held->pop_front())
+void CommitPipeline::TakeFsynced(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const {
+  for (; !held->empty() && held->front().commit <= fsynced_; held->pop_front())
     sendable->push_back(std::move(held->front().item));
 }
 
 CommitPipeline::Sendable CommitPipeline::TakeSendable() {
   Sendable sendable;
-  for (PeerQueue& queue : peers_) TakeFlushed(&queue.messages, &sendable.messages);
-  TakeFlushed(&answers_, &sendable.answers);
-  TakeFlushed(&replies_, &sendable.replies);
+  for (PeerQueue& queue : peers_) TakeFsynced(&queue.messages, &sendable.messages);
+  TakeFsynced(&answers_, &sendable.answers);
+  TakeFsynced(&replies_, &sendable.replies);
   return sendable;
 }
 
 bool CommitPipeline::IsBlocked() const {
-  if (awaited_ <= flushed_) return false;
+  if (awaited_ <= fsynced_) return false;
   size_t held = answers_.size() + replies_.size();
   for (const PeerQueue& queue : peers_) held += queue.messages.size();
-  return urgent_ > flushed_ || held > kHeldOutputsMax ||
-         committed_bytes_ - flushed_bytes_ > kUnflushedBytesMax;
+  return urgent_ > fsynced_ || held > kHeldOutputsMax || committed_bytes_ - fsynced_bytes_ > kDirtyBytesMax;
 }
 
 bool CommitPipeline::HasStalled(uint64_t now_ms) const {
-  if (flushes_.empty()) return false;
-  const uint64_t bytes = flushes_.front().committed_bytes - flushed_bytes_;
+  if (fsyncs_.empty()) return false;
+  const uint64_t bytes = fsyncs_.front().committed_bytes - fsynced_bytes_;
   return now_ms >= progress_ms_ + PatienceMs(bytes);
 }
 
 uint64_t CommitPipeline::NextTimeoutMs(uint64_t now_ms) const {
-  if (!flushes_.empty() || flushed_ == committed_) return UINT64_MAX;
-  return flush_due_ms_ - std::min(flush_due_ms_, now_ms);
+  if (!fsyncs_.empty() || fsynced_ == committed_) return UINT64_MAX;
+  return fsync_due_ms_ - std::min(fsync_due_ms_, now_ms);
 }
 
 }  // namespace lamppost::kv

@@ -1,7 +1,7 @@
 // Commits the groups of a replicator without waiting for the disk, and holds their output until it may leave.
 //
-// A commit only writes to the page cache. A *flush* is an fsync that another thread runs during the next
-// groups. The durability decides only which flush an output waits for:
+// A commit only writes to the page cache. Another thread runs the fsync during the next groups. The
+// durability decides only which fsync an output waits for:
 //
 // | output                                | waits for its commit | waits for its counters' reservation |
 // | a Sync to an in-sync replica          | no                   | no                                  |
@@ -9,7 +9,7 @@
 // | the reply to an undoable write        | see UnconfirmedKeys  | no, because it shows no counter     |
 // | all other Syncs, answers and replies  | with kSync           | yes                                 |
 //
-// With the first row, a primary and its replica flush at the same time (D. Ongaro, "Consensus: Bridging
+// With the first row, a primary and its replica fsync at the same time (D. Ongaro, "Consensus: Bridging
 // Theory and Practice", 2014, section 10.2.1). After a power failure, a replica can therefore have writes and
 // counters that their origin has lost. The origin then starts a new incarnation, and so repeats no timestamp.
 //
@@ -17,10 +17,10 @@
 // crash of the process then has the same effect. So the store counts as one that may have lost power, until
 // the commit has ended.
 //
-// Nothing leaves before an earlier commit with Urgency::kMustBeStable is flushed, and nothing waits for one
+// Nothing leaves before an earlier commit with Urgency::kMustBeStable is fsynced, and nothing waits for one
 // with Urgency::kCleanUp. The Syncs for a peer, the answers and the replies each keep their order.
 //
-// Pure; not thread-safe. Only EndFlush and the const functions may run within a group. Times are those of
+// Pure; not thread-safe. Only EndFsync and the const functions may run within a group. Times are those of
 // Replicator::Begin.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_COMMIT_PIPELINE_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_COMMIT_PIPELINE_H_
@@ -40,9 +40,9 @@ namespace lamppost::kv {
 
 class CommitPipeline {
  public:
-  // With a second flush, a write need not wait for the end of one that has begun without it.
-  static constexpr size_t kFlushesMax = 2;
-  // A disk that completes no flush for this time has stalled. A large flush gets the time of 4 MB/s, too.
+  // With a second fsync, a write need not wait for the end of one that has begun without it.
+  static constexpr size_t kFsyncsMax = 2;
+  // A disk that completes no fsync for this time has stalled. A large fsync gets the time of 4 MB/s, too.
   static constexpr uint64_t kStallMs = 2000;
   static constexpr uint64_t PatienceMs(uint64_t bytes) { return kStallMs + bytes / 4000; }
 
@@ -62,40 +62,40 @@ class CommitPipeline {
   // The pipeline does not change before on_written, so another thread may use it as within a group until
   // then.
   absl::Status Commit(Output* output, const std::function<void()>& on_written = nullptr);
-  // If a flush is due, returns the number of the latest commit. The caller then runs Storage::Flush.
-  std::optional<uint64_t> BeginFlush(uint64_t now_ms);
-  // Reports the success of a flush. It takes effect once the earlier flushes have succeeded, too.
-  void EndFlush(uint64_t commit, uint64_t now_ms);
+  // If an fsync is due, returns the number of the latest commit. The caller then runs Storage::Fsync.
+  std::optional<uint64_t> BeginFsync(uint64_t now_ms);
+  // Reports the success of an fsync. It takes effect once the earlier fsyncs have succeeded, too.
+  void EndFsync(uint64_t commit, uint64_t now_ms);
   // Returns the output that may leave now. Drops the Syncs of connections that have ended meanwhile.
   Sendable TakeSendable();
 
   // Batches that are not empty are numbered from 1 on. The latest one on stable storage:
-  uint64_t flushed() const { return flushed_; }
-  // The one that must be flushed before gRPC clients may see the present data:
+  uint64_t fsynced() const { return fsynced_; }
+  // The one that must be fsynced before gRPC clients may see the present data:
   uint64_t awaited() const { return awaited_; }
-  // The one that must be flushed before Redis clients may see the writes of the next batch:
+  // The one that must be fsynced before Redis clients may see the writes of the next batch:
   uint64_t awaited_by_next_writes() const { return IsSync() ? committed_ + 1 : 0; }
 
-  // Whether the next group has to wait for a flush: after an urgent commit, or because much output is held.
+  // Whether the next group has to wait for an fsync: after an urgent commit, or because much output is held.
   bool IsBlocked() const;
-  // Whether the flush of a further write could not begin yet, although its reply would wait for it.
-  bool IsSaturated() const { return IsSync() && flushes_.size() == kFlushesMax; }
+  // Whether the fsync of a further write could not begin yet, although its reply would wait for it.
+  bool IsSaturated() const { return IsSync() && fsyncs_.size() == kFsyncsMax; }
   // While this is true, the node counts as hanging.
   bool HasStalled(uint64_t now_ms) const;
-  // The time until a flush is due that no output waits for.
+  // The time until an fsync is due that no output waits for.
   uint64_t NextTimeoutMs(uint64_t now_ms) const;
 
  private:
   template <typename Item>
   struct Held {
-    uint64_t commit;  // That must be flushed first.
+    uint64_t commit;  // That must be fsynced first.
     Item item;
   };
   struct PeerQueue {
     uint64_t connection = 0;  // As OutgoingLink::connections.
     std::deque<Held<OutgoingMessage>> messages;
   };
-  struct Flush {
+  struct Fsync {
     uint64_t commit;
     uint64_t committed_bytes;
     VersionVector version_vector;
@@ -103,11 +103,11 @@ class CommitPipeline {
   };
 
   bool IsSync() const { return replicator_->options().durability == Durability::kSync; }
-  uint64_t LatestFlushBegun() const { return flushes_.empty() ? flushed_ : flushes_.back().commit; }
+  uint64_t LatestFsyncBegun() const { return fsyncs_.empty() ? fsynced_ : fsyncs_.back().commit; }
   void RaiseRequirements(const Output& output);
   void Hold(Output* output);
   template <typename Item>
-  void TakeFlushed(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const;
+  void TakeFsynced(std::deque<Held<Item>>* held, std::vector<Item>* sendable) const;
 
   Replicator* const replicator_;
   Storage* const storage_;
@@ -117,14 +117,14 @@ class CommitPipeline {
   uint64_t awaited_ = 0;             // The last row.
   uint64_t committed_ = 0;
 
-  uint64_t flushed_ = 0;
+  uint64_t fsynced_ = 0;
   uint64_t committed_bytes_ = 0;  // These two since the start.
-  uint64_t flushed_bytes_ = 0;
-  std::deque<Flush> flushes_;  // In progress, the oldest first.
-  uint64_t progress_ms_ = 0;   // Since when the first of them is the first.
-  uint64_t flush_due_ms_ = 0;
+  uint64_t fsynced_bytes_ = 0;
+  std::deque<Fsync> fsyncs_;  // In progress, the oldest first.
+  uint64_t progress_ms_ = 0;  // Since when the first of them is the first.
+  uint64_t fsync_due_ms_ = 0;
 
-  std::deque<Held<uint64_t>> clock_limits_;  // The reservations that are not flushed yet.
+  std::deque<Held<uint64_t>> clock_limits_;  // The reservations that are not fsynced yet.
   std::vector<PeerQueue> peers_;             // By PeerIndex.
   std::deque<Held<OutgoingAnswer>> answers_;
   std::deque<Held<Reply>> replies_;

@@ -51,7 +51,7 @@ class PipelineTest : public ::testing::Test {
     Open(durability);
     while (!replicator_->IsIncarnationDecided()) {
       RunGroup([] {});
-      Flush();
+      Fsync();
     }
     Sendable();
   }
@@ -89,9 +89,9 @@ class PipelineTest : public ::testing::Test {
   }
   uint64_t Limit() { return replicator_->clock()->limit(); }
 
-  uint64_t BeginFlush() { return pipeline_->BeginFlush(now_ms_).value(); }
-  void EndFlush(uint64_t commit) { pipeline_->EndFlush(commit, now_ms_); }
-  void Flush() { EndFlush(BeginFlush()); }
+  uint64_t BeginFsync() { return pipeline_->BeginFsync(now_ms_).value(); }
+  void EndFsync(uint64_t commit) { pipeline_->EndFsync(commit, now_ms_); }
+  void Fsync() { EndFsync(BeginFsync()); }
 
   // Names the output that may leave now, as in kAll.
   std::string Sendable() {
@@ -104,7 +104,7 @@ class PipelineTest : public ::testing::Test {
     names.insert(names.end(), sendable.replies.size(), "reply");
     return absl::StrJoin(names, " ");
   }
-  bool IsVisible() const { return pipeline_->awaited() <= pipeline_->flushed(); }
+  bool IsVisible() const { return pipeline_->awaited() <= pipeline_->fsynced(); }
 
   CacheOnlyStorage storage_;
   std::unique_ptr<Replicator> replicator_;
@@ -112,23 +112,23 @@ class PipelineTest : public ::testing::Test {
   uint64_t now_ms_ = 1000;
 };
 
-TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFlush) {
+TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFsync) {
   Start(Durability::kSync);
   const uint64_t awaited = pipeline_->awaited_by_next_writes();
   Write();
-  const uint64_t flush = BeginFlush();
-  EXPECT_EQ(flush, awaited);
+  const uint64_t fsync = BeginFsync();
+  EXPECT_EQ(fsync, awaited);
   EXPECT_EQ(Sendable(), "push");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
   EXPECT_NE(replicator_->confirmable(), replicator_->version_vector());
-  EndFlush(flush);
+  EndFsync(fsync);
   EXPECT_EQ(Sendable(), "sync confirmation answer reply");
   EXPECT_TRUE(IsVisible());
   EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
 }
 
-TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
+TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFsyncFollowsInTime) {
   Start(Durability::kInterval);
   Write();
   EXPECT_EQ(Sendable(), kAll);
@@ -136,10 +136,10 @@ TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFlushFollowsInTime) {
   EXPECT_EQ(pipeline_->awaited_by_next_writes(), 0u);
   EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
   EXPECT_NE(replicator_->durable_version_vector(), replicator_->version_vector());
-  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replicator_->options().flush_interval_ms);
-  now_ms_ += replicator_->options().flush_interval_ms;
-  EXPECT_EQ(pipeline_->BeginFlush(now_ms_ - 1), std::nullopt);
-  Flush();
+  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replicator_->options().fsync_interval_ms);
+  now_ms_ += replicator_->options().fsync_interval_ms;
+  EXPECT_EQ(pipeline_->BeginFsync(now_ms_ - 1), std::nullopt);
+  Fsync();
   EXPECT_EQ(replicator_->durable_version_vector(), replicator_->version_vector());
   EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), UINT64_MAX);
 }
@@ -148,25 +148,25 @@ TEST_F(PipelineTest, AGroupWithoutChangesWaitsOnlyForEarlierCommits) {
   Start(Durability::kSync);
   RunGroup([] {});
   EXPECT_EQ(Sendable(), kAll);
-  EXPECT_EQ(pipeline_->BeginFlush(now_ms_ + 60'000), std::nullopt);
+  EXPECT_EQ(pipeline_->BeginFsync(now_ms_ + 60'000), std::nullopt);
   Write();
-  const uint64_t flush = BeginFlush();
+  const uint64_t fsync = BeginFsync();
   RunGroup([] {});
   EXPECT_EQ(Sendable(), "push push");
-  EndFlush(flush);
+  EndFsync(fsync);
   EXPECT_EQ(Sendable(), "sync sync confirmation answer confirmation answer reply reply");
 }
 
 TEST_F(PipelineTest, LeavesTheReplyToAnUndoableWriteToItsCaller) {
   Start(Durability::kSync);
   EXPECT_EQ(Write(UndoablePut()).replies.size(), 1u);
-  Flush();
+  Fsync();
   EXPECT_EQ(Sendable(), "push sync confirmation answer");
   EXPECT_TRUE(Write().replies.empty());
 }
 
-// Otherwise its client would wait for two flushes in a row.
-TEST_F(PipelineTest, PushesAWriteWithARequestIdToAnInSyncReplicaBeforeItsFlush) {
+// Otherwise its client would wait for two fsyncs in a row.
+TEST_F(PipelineTest, PushesAWriteWithARequestIdToAnInSyncReplicaBeforeItsFsync) {
   Start(Durability::kSync);
   Write({1, {{"n", action::Increment{1}}}, "request"});
   EXPECT_EQ(Sendable(), "push");
@@ -176,12 +176,12 @@ TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
   Start(Durability::kInterval);
   const uint64_t limit = Limit();
   Follow(limit + 1);
-  const uint64_t flush = BeginFlush();
+  const uint64_t fsync = BeginFsync();
   EXPECT_EQ(Sendable(), "push confirmation");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
   EXPECT_EQ(Limit(), limit);
-  EndFlush(flush);
+  EndFsync(fsync);
   EXPECT_EQ(Sendable(), "sync answer reply");
   EXPECT_GT(Limit(), limit + 1);
 }
@@ -193,22 +193,22 @@ TEST_F(PipelineTest, ReservesAheadSoThatNoOutputWaits) {
     Write();
     ASSERT_EQ(Sendable(), kAll);
   }
-  Flush();
+  Fsync();
   EXPECT_GT(Limit(), limit);
 }
 
 TEST_F(PipelineTest, AnOutputWaitsForTheFirstReservationThatCoversIt) {
   Start(Durability::kInterval);
   Follow(10'000);
-  const uint64_t first = BeginFlush();
+  const uint64_t first = BeginFsync();
   const uint64_t reserved = replicator_->local_state().clock_limit;
   Follow(reserved - 100);
   ASSERT_GT(replicator_->local_state().clock_limit, reserved);
   Follow(1'000'000);
-  EndFlush(first);
+  EndFsync(first);
   EXPECT_EQ(Limit(), reserved);
   EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 2u);
-  Flush();
+  Fsync();
   EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
 }
 
@@ -219,7 +219,7 @@ TEST_F(PipelineTest, AnUrgentCommitHoldsAllOutputAndTheNextGroup) {
     RunGroup(inputs);
     EXPECT_EQ(Sendable(), "");
     EXPECT_TRUE(pipeline_->IsBlocked());
-    Flush();
+    Fsync();
     EXPECT_EQ(Sendable(), kAll);
     EXPECT_FALSE(pipeline_->IsBlocked());
   };
@@ -233,7 +233,7 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   Start(Durability::kSync);
   replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
-  Flush();
+  Fsync();
   Sendable();
   const auto confirm = [&] { replicator_->Confirm(replicator_->last_written_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
@@ -241,8 +241,8 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   now_ms_ += 50;
   ASSERT_FALSE(RunGroup([] {}).batch.empty());
   EXPECT_EQ(Sendable(), kAll);
-  EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
-  EXPECT_NE(pipeline_->BeginFlush(now_ms_ + replicator_->options().flush_interval_ms), std::nullopt);
+  EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
+  EXPECT_NE(pipeline_->BeginFsync(now_ms_ + replicator_->options().fsync_interval_ms), std::nullopt);
 }
 
 // The node has dropped its replica, so only its own store says that the write is acknowledged.
@@ -250,7 +250,7 @@ TEST_F(PipelineTest, TheEndOfTheUndoLogIsUrgent) {
   Start(Durability::kSync);
   replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
-  Flush();
+  Fsync();
   RunGroup([&] {
     replicator_->LogUndoableWrites(false);
     replicator_->Confirm(UINT64_MAX);
@@ -262,7 +262,7 @@ TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
   Start(Durability::kSync);
   replicator_->LogUndoableWrites(true);
   Write(UndoablePut());
-  Flush();
+  Fsync();
   Sendable();
   RunGroup([&] {
     replicator_->Confirm(replicator_->last_written_counter());
@@ -280,7 +280,7 @@ TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest)
     EXPECT_EQ(storage_.is_latest, count == 0);
     Commit(std::move(output));
     EXPECT_TRUE(storage_.is_latest);
-    Flush();
+    Fsync();
     EXPECT_EQ(Sendable(), count == 0 ? kAll : "sync confirmation answer reply");
     return count;
   };
@@ -291,35 +291,35 @@ TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest)
   EXPECT_EQ(early_syncs_of(large), 1u);
 }
 
-TEST_F(PipelineTest, RunsTwoFlushesThatEachCoverOnlyEarlierCommits) {
+TEST_F(PipelineTest, RunsTwoFsyncsThatEachCoverOnlyEarlierCommits) {
   Start(Durability::kSync);
   Write();
   const VersionVector covered = replicator_->version_vector();
-  const uint64_t first = BeginFlush();
-  EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
+  const uint64_t first = BeginFsync();
+  EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
   EXPECT_FALSE(pipeline_->IsSaturated());
   Write();
-  const uint64_t second = BeginFlush();
+  const uint64_t second = BeginFsync();
   EXPECT_TRUE(pipeline_->IsSaturated());
   Write();
   Write();
-  EXPECT_EQ(pipeline_->BeginFlush(now_ms_), std::nullopt);
-  EndFlush(first);
+  EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
+  EndFsync(first);
   EXPECT_EQ(replicator_->durable_version_vector(), covered);
   EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
-  EXPECT_EQ(BeginFlush(), second + 2);
+  EXPECT_EQ(BeginFsync(), second + 2);
 }
 
-TEST_F(PipelineTest, AFlushTakesEffectOnlyAfterTheEarlierOne) {
+TEST_F(PipelineTest, AnFsyncTakesEffectOnlyAfterTheEarlierOne) {
   Start(Durability::kSync);
   const VersionVector durable = replicator_->durable_version_vector();
   Write();
-  const uint64_t first = BeginFlush();
+  const uint64_t first = BeginFsync();
   Write();
-  Flush();
+  Fsync();
   EXPECT_EQ(Sendable(), "push push");
   EXPECT_EQ(replicator_->durable_version_vector(), durable);
-  EndFlush(first);
+  EndFsync(first);
   const std::vector<Reply> replies = pipeline_->TakeSendable().replies;
   ASSERT_EQ(replies.size(), 2u);
   EXPECT_LT(replies[0].result->version, replies[1].result->version);
@@ -349,7 +349,7 @@ TEST_F(PipelineTest, DropsTheSyncsOfAConnectionThatHasEnded) {
     replicator_->LinkDown(kOtherPeer, "the connection is lost");
     replicator_->LinkUp(kOtherPeer);
   });
-  Flush();
+  Fsync();
   EXPECT_EQ(Sendable(), "push sync confirmation answer confirmation answer reply reply");
 }
 
@@ -359,29 +359,29 @@ TEST_F(PipelineTest, BlocksWhileManyOutputsOrBytesWait) {
   output.replies.resize(20'000);
   Commit(std::move(output));
   EXPECT_TRUE(pipeline_->IsBlocked());
-  Flush();
+  Fsync();
   Sendable();
   Write();
   ASSERT_FALSE(pipeline_->IsBlocked());
   for (int i = 0; i < 40 && !pipeline_->IsBlocked(); ++i) Write(Put(500'000));
   EXPECT_TRUE(pipeline_->IsBlocked());
-  Flush();
+  Fsync();
   EXPECT_FALSE(pipeline_->IsBlocked());
 }
 
-TEST_F(PipelineTest, StallsIfNoFlushEndsInTimeForItsSize) {
+TEST_F(PipelineTest, StallsIfNoFsyncEndsInTimeForItsSize) {
   constexpr uint64_t kStallMs = CommitPipeline::kStallMs;
   Start(Durability::kSync);
   now_ms_ += 10 * kStallMs;
   EXPECT_FALSE(pipeline_->HasStalled(now_ms_));
   Write();
-  const uint64_t small = BeginFlush();
+  const uint64_t small = BeginFsync();
   now_ms_ += kStallMs - 1;
   Write(Put(500'000));
-  BeginFlush();
+  BeginFsync();
   EXPECT_FALSE(pipeline_->HasStalled(now_ms_));
   EXPECT_TRUE(pipeline_->HasStalled(++now_ms_));
-  EndFlush(small);
+  EndFsync(small);
   EXPECT_FALSE(pipeline_->HasStalled(now_ms_ + kStallMs));
   EXPECT_TRUE(pipeline_->HasStalled(now_ms_ + 2 * kStallMs));
 }

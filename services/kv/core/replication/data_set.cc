@@ -46,8 +46,8 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   if (has_only_undo_log && may_delay_clean_up && group_->now_ms < clean_up_due_ms_) return;
   clean_up_due_ms_ = group_->now_ms + kCleanUpDelayMs;
   undo_log_.WriteTo(batch);
-  if (undo_log_.forgotten_counter() > state_.final_redis_counter) {
-    state_.final_redis_counter = undo_log_.forgotten_counter();
+  if (undo_log_.forgotten_counter() > state_.final_undoable_counter) {
+    state_.final_undoable_counter = undo_log_.forgotten_counter();
     group_->changes_state = true;
     // The replies that the peer has not confirmed leave now, and OwedWrites must know that after a crash.
     if (!may_delay_clean_up) group_->output.urgency = Urgency::kMustBeStable;
@@ -96,9 +96,9 @@ void DataSet::NoteWritten(const Timestamp& write) {
   group_->changes_state = true;
 }
 
-void DataSet::NoteRedisWrite(const Timestamp& write, bool is_logged) {
-  state_.redis_writes.Raise(write.origin, write.counter);
-  if (!is_logged) state_.final_redis_counter = write.counter;
+void DataSet::NoteUndoableWrite(const Timestamp& write, bool is_logged) {
+  state_.undoable_writes.Raise(write.origin, write.counter);
+  if (!is_logged) state_.final_undoable_counter = write.counter;
 }
 
 void DataSet::NoteClientWrite(const Timestamp& write) {
@@ -118,10 +118,10 @@ void DataSet::RaiseClientWrites(const VersionVector& writes) {
 // not prevent a rescue. The latest final write stands for the earlier writes of clients.
 void DataSet::DiscountUnconfirmed() {
   if (!HasUnconfirmed()) return;
-  const uint64_t final_counter = std::max(state_.final_redis_counter, undo_log_.forgotten_counter());
+  const uint64_t final_counter = std::max(state_.final_undoable_counter, undo_log_.forgotten_counter());
   VersionVector remaining;
   for (const auto& [origin, counter] : state_.client_writes) {
-    const bool is_logged = final_counter < counter && counter <= state_.redis_writes.At(origin);
+    const bool is_logged = final_counter < counter && counter <= state_.undoable_writes.At(origin);
     if (!is_logged || final_counter > 0) remaining.Raise(origin, is_logged ? final_counter : counter);
   }
   group_->changes_state |= remaining != state_.client_writes;

@@ -46,7 +46,7 @@ class DataSet {
   // The same for a repair, which does not count for LastWrites.
   void NoteRepaired(const Timestamp& write);
   // Follows NoteWritten for an undoable write. is_logged: the undo log has it.
-  void NoteRedisWrite(const Timestamp& write, bool is_logged);
+  void NoteUndoableWrite(const Timestamp& write, bool is_logged);
   // Both raise DataState::client_writes.
   void NoteClientWrite(const Timestamp& write);
   void RaiseClientWrites(const VersionVector& writes);
@@ -76,7 +76,7 @@ class DataSet {
   void WriteTo(WriteBatch* batch, bool may_delay_clean_up = false);
   void Committed() { table_.Committed(); }
   // Everything that this version vector covers is on stable storage.
-  void Flushed(const VersionVector& version_vector) { durable_.RaiseAll(version_vector); }
+  void Fsynced(const VersionVector& version_vector) { durable_.RaiseAll(version_vector); }
 
   std::unique_ptr<StoreReader> Snapshot() const { return store_->Snapshot(); }
   const DataState& state() const { return state_; }

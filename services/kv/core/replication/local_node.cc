@@ -62,7 +62,7 @@ void LocalNode::AdaptBlock() {
   period_ms_ = group_->now_ms;
   period_reservations_ = 0;
   if (block_ == kBlockMin || used >= block_ / 8) return;
-  // The end of its flush would raise the clock's limit above the stored one.
+  // The end of its fsync would raise the clock's limit above the stored one.
   const bool is_reserving = clock_->limit() < state_.clock_limit;
   if (is_reserving) return;
   block_ = std::max(kBlockMin, 4 * used);

@@ -45,7 +45,7 @@ class LocalNode {
   void Load(const LocalState& state, bool is_duplicate);
   const LocalState& state() const { return state_; }
 
-  // Call it once; it creates the clock. Each reservation takes effect when its group is flushed.
+  // Call it once; it creates the clock. Each reservation takes effect when its group is fsynced.
   void StartClock();
   LamportClock* clock() const { return clock_.get(); }
   // Lets the reservation reach well beyond the counter, before the next group begins.

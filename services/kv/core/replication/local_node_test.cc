@@ -66,7 +66,7 @@ TEST_F(LocalNodeTest, ReservesRarelyUnderLoadAndLittleWhenQuiet) {
   EXPECT_EQ(node_.clock()->limit(), node_.state().clock_limit);
 }
 
-TEST_F(LocalNodeTest, KeepsAReservationWhoseFlushIsInProgress) {
+TEST_F(LocalNodeTest, KeepsAReservationWhoseFsyncIsInProgress) {
   for (int i = 0; i < 10; ++i) {
     node_.Tick(/*least=*/node_.state().clock_limit);
     node_.RenewReservation(0);

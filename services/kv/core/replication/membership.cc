@@ -395,7 +395,7 @@ bool Membership::IsInForeignCluster() const {
 // A cluster with a final id has met all of its first members, and they have had that id. So this store is a
 // new disk, or belongs to a node that is being added, or is foreign. A new disk has not moved, and the
 // cluster knows no incarnation of a new member.
-bool Membership::IsStrangerTo(const SyncAnswer& answer) const {
+bool Membership::IsOutsiderTo(const SyncAnswer& answer) const {
   return has_moved_ && answer.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value &&
          answer.version_vector.NewestIncarnation(options_.node_id) != 0;
 }

@@ -131,7 +131,7 @@ class Membership {
   // Whether this store must keep its provisional id, although the answer has a final one. Suppose that a node
   // has run alone, and that its disk now replaces that of a member with the same node id. Its writes are
   // foreign.
-  bool IsStrangerTo(const SyncAnswer& answer) const;
+  bool IsOutsiderTo(const SyncAnswer& answer) const;
   // Returns the wall clock in microseconds since 1970, but at most a minute more than any peer's. So
   // one wrong wall clock cannot push the counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;

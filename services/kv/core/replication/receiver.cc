@@ -27,7 +27,7 @@ bool IsValidRecord(const KeyedVersion& entry, const VersionVector& known) {
   if (IsLedgerKey(entry.key)) return IsValidLedgerRecord(entry, known);
   if (absl::StartsWith(entry.key, kFloorKeyPrefix))
     return ReadFloorRecord(entry.key, entry.version).has_value();
-  // Records of later software versions are stored and passed on unchanged.
+  // Records of later software versions are stored and forwarded unchanged.
   if (!absl::StartsWith(entry.key, kMemberKeyPrefix)) return true;
   const std::optional<NamedRecord> named = ReadMemberRecord(entry.key, entry.version);
   return named && IsPlausible({named->node_id, named->record.barred_birth}, known);

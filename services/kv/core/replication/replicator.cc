@@ -803,7 +803,7 @@ void Replicator::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   writer_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
   const uint64_t taken_before = peers()[index].report().version_vector.At(me());
-  if (members_.IsStrangerTo(answer)) node_.AdoptClusterId(ClusterId::FromFinal(cluster_id().value));
+  if (members_.IsOutsiderTo(answer)) node_.AdoptClusterId(ClusterId::FromFinal(cluster_id().value));
   const bool is_accepted = members_.AcceptAnswer(index, answer);
   node_.set_misplaced(members_.IsInForeignCluster());
   if (!is_accepted) return;

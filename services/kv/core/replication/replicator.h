@@ -8,7 +8,7 @@
 //   pipeline.Commit(&output);                          // After an error, the process has to restart.
 //
 // Every output depends on its batch, so CommitPipeline decides when it may leave the node. After a failed
-// commit or flush, the replicator must not be used again: the state of the disk is unknown, and only a new
+// commit or fsync, the replicator must not be used again: the state of the disk is unknown, and only a new
 // replicator, opened on it, can continue. The first group takes no inputs; it makes the first counters
 // available.
 //
@@ -131,8 +131,8 @@ class Replicator {
   // without a gap. After this group is committed, no counter may be issued and no input accepted.
   void ReleaseClock();
   // Reports that everything in the store up to this version vector is on stable storage. Call it after each
-  // flush of the storage, with the version vector of the last commit before the flush.
-  void Flushed(const VersionVector& version_vector) { data_.Flushed(version_vector); }
+  // fsync of the storage, with the version vector of the last commit before the fsync.
+  void Fsynced(const VersionVector& version_vector) { data_.Fsynced(version_vector); }
   // While a status is set, proposals and messages are rejected with it, unless they are exempt.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt = Exempt::kNothing) {
     node_.RefuseWrites(std::move(why), exempt);
@@ -236,7 +236,7 @@ class Replicator {
 
   // Ends the group.
   Output TakeOutput();
-  // Commits an output's batch to the storage that was passed to Open, without a flush. Until the next group
+  // Commits an output's batch to the storage that was passed to Open, without an fsync. Until the next group
   // begins, version_vector() describes the committed data. After an error, use neither the replicator nor the
   // storage. The storage may consume the batch.
   absl::Status Commit(WriteBatch* batch, Storage* storage);

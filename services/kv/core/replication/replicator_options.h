@@ -55,7 +55,7 @@ struct ReplicatorOptions {
   Continuity continuity = Continuity::kUnknown;
   ClockKind clock = ClockKind::kLogical;
   Durability durability = Durability::kSync;  // See CommitPipeline.
-  uint64_t flush_interval_ms = 1000;          // For the commits that no output waits for.
+  uint64_t fsync_interval_ms = 1000;          // For the commits that no output waits for.
 
   // The node's --memory-bytes-max; 0: no limit. The smallest member determines Table::command_bytes_max.
   uint64_t memory_bytes_max = 0;

@@ -94,9 +94,9 @@ class ReplicatorAcksLimitTest : public ReplicatorAcksTest {
   ReplicatorAcksLimitTest() : ReplicatorAcksTest(Synchronous(1)) {}
 };
 
-class ReplicatorAcksFlushTest : public ReplicatorAcksTest {
+class ReplicatorAcksFsyncTest : public ReplicatorAcksTest {
  protected:
-  ReplicatorAcksFlushTest() : ReplicatorAcksTest(testing::Tuning()) {}
+  ReplicatorAcksFsyncTest() : ReplicatorAcksTest(testing::Tuning()) {}
 };
 
 TEST_F(ReplicatorAcksTest, RepliesOnceEnoughMembersHaveTheWrite) {
@@ -211,9 +211,9 @@ TEST_F(ReplicatorAcksTest, LimitsTheWritesThatWaitWhileTheNodeStarts) {
   EXPECT_TRUE(replies_.by_id.at(limit).ok());
 }
 
-// These replicators flush after each group, but they answer a message before they know that its group has
-// been flushed.
-TEST_F(ReplicatorAcksFlushTest, CountsOnlyReplicasThatHaveFlushedTheWrite) {
+// These replicators fsync after each group, but they answer a message before they know that its group has
+// been fsynced.
+TEST_F(ReplicatorAcksFsyncTest, CountsOnlyReplicasThatHaveFsyncedTheWrite) {
   Propose(0, Put(1, "x", 2));
   Deliver();
   EXPECT_FALSE(replies_.Has(1));
@@ -275,14 +275,14 @@ TEST_F(ReplicatorAcksTest, LimitsTheCausalContextAcrossManySessions) {
 TEST_F(ReplicatorAcksTest, LimitsTheCausalContextFromALargeSession) {
   Proposal proposal = Put(1, "x", 1);
   for (uint64_t incarnation = 1; incarnation <= 500; ++incarnation) {
-    proposal.session.Raise({"stranger", incarnation << 32}, 1);
+    proposal.session.Raise({"outsider", incarnation << 32}, 1);
     proposal.session.Raise({"B", (incarnation + 7) << 32}, 1);
   }
   Propose(0, proposal);
   const std::optional<Version> version = VersionReader(&cluster_.disk(0)).Get("x").value();
   ASSERT_TRUE(version.has_value());
   EXPECT_LE(version->causal_context.lags().size(), 64u + 3u);
-  for (const auto& [origin, lag] : version->causal_context.lags()) EXPECT_NE(origin.node_id, "stranger");
+  for (const auto& [origin, lag] : version->causal_context.lags()) EXPECT_NE(origin.node_id, "outsider");
 }
 
 }  // namespace

@@ -597,7 +597,7 @@ class OwedWritesTest : public UndoTest {
   }
 };
 
-TEST_F(OwedWritesTest, ARedisWriteOfANodeThatServesAloneIsOwedUntilThePeerHasIt) {
+TEST_F(OwedWritesTest, AnUndoableWriteOfANodeThatServesAloneIsOwedUntilThePeerHasIt) {
   ServeAlone();
   Write(kA, "grpc", testing::PutText("1"), /*is_undoable=*/false);
   EXPECT_TRUE(HasB(Owed()));

@@ -231,7 +231,7 @@ bool Sender::IsPushDue(bool is_awaited) const {
   if (own_bytes_ >= options_.live_gather_bytes) return true;
   if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
   if (last_push_writes_ >= kBusyPushWrites && !is_awaited) return false;
-  // A peer runs two flushes at a time, so an awaited write need not wait for the answer to one earlier push.
+  // A peer runs two fsyncs at a time, so an awaited write need not wait for the answer to one earlier push.
   const size_t unanswered_max = is_awaited ? 1 : 0;
   return std::none_of(peers().begin(), peers().end(), [&](const Peer& peer) {
     return peer.link().IsLive() && peer.link().window().messages() > unanswered_max;

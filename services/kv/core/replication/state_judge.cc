@@ -103,7 +103,7 @@ bool StateJudge::Pursue(const Peer& peer, Goal* goal) const {
 }
 
 bool StateJudge::IsAwaited(const Peer& peer, const Goal& goal) const {
-  // A link has no detail until an attempt to connect has failed, or has reached a stranger.
+  // A link has no detail until an attempt to connect has failed, or has reached a node that is no member.
   if (!peer.has_answered()) return peer.link().detail().empty() && now_ms_ - goal.since_ms < kSilenceMs;
   return now_ms_ - peer.last_answer_ms() < kSilenceMs && now_ms_ - goal.progress_ms < kStallMs;
 }

@@ -355,7 +355,7 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   if (!MayShareEvent(proposal)) EndEvent();
   data_->NoteWritten(result.version);
   last_written_counter_ = counter;
-  if (proposal.is_undoable) data_->NoteRedisWrite(result.version, is_logged);
+  if (proposal.is_undoable) data_->NoteUndoableWrite(result.version, is_logged);
   const auto* removal = steps.front().operation->As<action::RemoveExpired>();
   if (removal == nullptr || removal->is_eviction) collector_->NoteWrites(steps.size());
   if (tag.id.empty()) return written;

@@ -12,9 +12,9 @@ OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, co
                           bool is_pair) {
   OwedWrites owed;
   owed.cluster_id = node.cluster_id;
-  owed.unconfirmed = data.redis_writes;
-  for (const auto& [origin, counter] : data.redis_writes)
-    owed.writes.Raise(origin, std::min(counter, data.final_redis_counter));
+  owed.unconfirmed = data.undoable_writes;
+  for (const auto& [origin, counter] : data.undoable_writes)
+    owed.writes.Raise(origin, std::min(counter, data.final_undoable_counter));
   for (const auto& [origin, counter] : data.version_vector) {
     const bool is_of_this_store = origin.node_id == node_id && origin.incarnation >= node.birth;
     if (!is_of_this_store) owed.writes.Raise(origin, is_pair ? std::min(counter, data.max_write) : 0);

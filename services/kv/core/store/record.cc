@@ -175,9 +175,9 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
     PutVarint(number, &out);
   const uint8_t later_flags =
       (node.shape == Shape::kPair ? kIsPair : 0) | (data.client_writes.empty() ? 0 : kHasClientWrites);
-  if (data.redis_writes.empty() && later_flags == 0) return out;
-  PutVersionVector(data.redis_writes, &out);
-  PutVarint(data.final_redis_counter, &out);
+  if (data.undoable_writes.empty() && later_flags == 0) return out;
+  PutVersionVector(data.undoable_writes, &out);
+  PutVarint(data.final_undoable_counter, &out);
   if (later_flags != 0) out.push_back(static_cast<char>(later_flags));
   if (later_flags & kHasClientWrites) PutVersionVector(data.client_writes, &out);
   return out;
@@ -215,15 +215,15 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   for (uint64_t* number : {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.listed_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done()) {
-    state.redis_writes = GetVersionVector(&decoder);
-    state.final_redis_counter = decoder.Varint();
+    state.undoable_writes = GetVersionVector(&decoder);
+    state.final_undoable_counter = decoder.Varint();
     if (!decoder.rest().empty()) {
       const uint8_t later_flags = decoder.Byte();
       if (later_flags == 0 || later_flags > (kIsPair | kHasClientWrites)) return DamagedRecord("state");
       if (later_flags & kIsPair) state.shape = Shape::kPair;
       if (later_flags & kHasClientWrites) state.client_writes = GetVersionVector(&decoder);
       if ((later_flags & kHasClientWrites) && state.client_writes.empty()) return DamagedRecord("state");
-    } else if (state.redis_writes.empty()) {
+    } else if (state.undoable_writes.empty()) {
       return DamagedRecord("state");
     }
   }

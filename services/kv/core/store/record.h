@@ -130,10 +130,10 @@ struct DataState {
   // missing. The others belong to partially synced versions.
   VersionVector received;
   VersionVector log_start;  // The log names all stored versions that this vector does not cover.
-  // The latest Redis write of each incarnation that has run on this store. Those up to the counter are final:
-  // they are not in the undo log, so their clients may have a reply.
-  VersionVector redis_writes;
-  uint64_t final_redis_counter = 0;
+  // The latest undoable write (Proposal::is_undoable) of each incarnation that has run on this store. Those
+  // up to the counter are final: they are not in the undo log, so their clients may have a reply.
+  VersionVector undoable_writes;
+  uint64_t final_undoable_counter = 0;
   // The latest write of a client at each origin, even if nothing is left of it. Evictions and rescues count,
   // too, but not the clean-up of the nodes. A rescue merges only if its store covers these writes.
   VersionVector client_writes;

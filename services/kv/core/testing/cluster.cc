@@ -93,7 +93,7 @@ void Cluster::Stop(NodeIndex index) {
   Node& node = nodes_[index];
   if (node.replicator == nullptr) return;
   const Output output = *node.raw->StageLast();
-  LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
+  LAMPPOST_CHECK(node.raw->CommitAndFsync().ok(), "a commit failed");
   observer_->OnCommitted(index, output, CrashPoint::kNone);
   Crash(index, Notice::kAtOnce);
 }
@@ -128,7 +128,7 @@ void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
   inputs(node.replicator);
   const Output output = *node.raw->Stage();
   if (crash == CrashPoint::kBeforeCommit) return Crash(index, Notice::kLater);
-  LAMPPOST_CHECK(node.raw->CommitAndFlush().ok(), "a commit failed");
+  LAMPPOST_CHECK(node.raw->CommitAndFsync().ok(), "a commit failed");
   observer_->OnCommitted(index, output, crash);
   if (crash == CrashPoint::kBeforeSend) return Crash(index, Notice::kLater);
   SendAll(index, output);

@@ -53,7 +53,7 @@ struct Tuning {
   uint64_t live_gather_bytes = 128u << 10;
   size_t requests_max = 1000;
   size_t ledger_entries_max = 10000;
-  // Every commit is flushed. With kInterval, a node reports that only from its next group on.
+  // Every commit is fsynced. With kInterval, a node reports that only from its next group on.
   Durability durability = Durability::kInterval;
   size_t held_replies_max = 10000;
   uint64_t tombstone_retention_ms = 0;

@@ -43,7 +43,7 @@ class PartsTest : public ::testing::Test {
                             EncodeStateOf(node_.state(), data_.state()));
     EXPECT_TRUE(storage_.Commit(group_.output.batch, Durability::kSync).ok());
     data_.Committed();
-    data_.Flushed(data_.version_vector());
+    data_.Fsynced(data_.version_vector());
     return std::exchange(group_.output, Output());
   }
   // Writes a text, or deletes the key.

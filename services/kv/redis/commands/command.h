@@ -68,7 +68,7 @@ struct Block {
 };
 
 // What the commands of a job know of their client, and their results besides writes and replies. The caller
-// passes the results on after the commit.
+// forwards the results after the commit.
 struct Context {
   int rights = 0;  // Of Command::kRights.
   bool is_monitored = false;

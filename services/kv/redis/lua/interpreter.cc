@@ -152,7 +152,7 @@ bool SortedEntries::PushNext() {
   return true;
 }
 
-// Allocate passes each request on to Lua's own allocator, because LuaJIT cannot use the high addresses that
+// Allocate forwards each request to Lua's own allocator, because LuaJIT cannot use the high addresses that
 // malloc returns on Arm.
 Interpreter::Interpreter() : state_(luaL_newstate()) {
   LAMPPOST_CHECK(state_ != nullptr, "Lua starts");

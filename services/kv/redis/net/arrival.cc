@@ -6,7 +6,7 @@
 // | kOpening   | the next hop has accepted a tunnel; back to kWaiting if that fails         |
 // | kAccepting | the member that has opened this connection as a tunnel has got the answer  |
 //
-// A client without a seat, or in plain text from a host that needs TLS, stays in kGreeting, and gets an
+// A client without a slot, or in plain text from a host that needs TLS, stays in kGreeting, and gets an
 // error. A client of the Sentinel port needs no route, so it leaves after kGreeting.
 
 #include <poll.h>
@@ -106,8 +106,8 @@ class Arrival final : public Channel {
     });
     if (IsReused()) return AwaitNextClient();
     if (tunnel_) return GreetMember();
-    TakeSeat();
-    if (inbound_.seat == nullptr) LimitGreeting();
+    TakeSlot();
+    if (inbound_.slot == nullptr) LimitGreeting();
     if (port_->tls() == nullptr) return EndGreeting();
     inbound_.stream->socket().async_receive(asio::buffer(&first_byte_, 1), asio::socket_base::message_peek,
                                             Then(&Arrival::GreetClient));
@@ -140,7 +140,7 @@ class Arrival final : public Channel {
   }
 
   void GreetClient() {
-    if (first_byte_ != kTlsHandshake && inbound_.seat != nullptr && !MayUsePlainText())
+    if (first_byte_ != kTlsHandshake && inbound_.slot != nullptr && !MayUsePlainText())
       return RefusePlainText();
     if (first_byte_ == kTlsHandshake) inbound_.stream->UseTls(port_->tls()->https().get());
     inbound_.stream->Handshake(port_->handshakes(), Then(&Arrival::TakeCertificates));
@@ -198,13 +198,13 @@ class Arrival final : public Channel {
       inbound_.peer = std::move(preamble->client);
       inbound_.certificates = security::Chain::Parse(preamble->certificates, absl::Now());
     }
-    TakeSeat();
+    TakeSlot();
     EndGreeting();
   }
 
   void EndGreeting() {
     // The error for a member's client goes through the tunnel like any reply.
-    if (inbound_.seat == nullptr) return AnswerMember(&Arrival::Refuse);
+    if (inbound_.slot == nullptr) return AnswerMember(&Arrival::Refuse);
     // Such a client need not send anything, or may begin with a command that blocks.
     if (!inbound_.certificates.empty() && CheckCertificates().ok()) Trust();
     inbound_.is_for_sentinel ? Leave() : Proceed();
@@ -217,13 +217,14 @@ class Arrival final : public Channel {
         .status();
   }
 
-  // The primary parses them on the thread of its clients, so it does not get those of a stranger.
+  // The primary parses them on the thread of its clients, so it does not get those of an unauthenticated
+  // client.
   std::string CertificatesToForward() const {
     if (inbound_.certificates.empty() || absl::IsUnauthenticated(CheckCertificates())) return "";
     return inbound_.certificates.Pem();
   }
 
-  void Refuse() { inbound_.stream->Write(kNoSeatError, Then(&Arrival::Linger)); }
+  void Refuse() { inbound_.stream->Write(kNoSlotError, Then(&Arrival::Linger)); }
 
   // Closing with unread requests would reset the connection, and the client might never read the error.
   void Linger() {
@@ -316,7 +317,7 @@ void StartMemberArrival(Port* port, Inbound inbound, Transport transport) {
 
 // Takes over only the fields that describe the member. A tunnel's name is the member's address.
 void StartIdleArrival(Port* port, Inbound former) {
-  former.seat.reset();
+  former.slot.reset();
   const Transport transport = former.stream->is_encrypted() ? Transport::kTls : Transport::kPlainText;
   Inbound inbound = {
       .stream = std::move(former.stream), .name = former.name, .peer = former.name, .member = former.member};

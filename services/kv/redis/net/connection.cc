@@ -217,7 +217,7 @@ class Connection final : public Channel, public Session::Transport {
   void WriteEnd() {
     stage_ = Stage::kWritingEnd;
     session_.Close();
-    OfferSeat();
+    OfferSlot();
     LimitLingering();
     OnSocketThread([this](auto done) { inbound_.stream->WriteEndMark(std::move(done)); },
                    &Connection::OnEndWritten);

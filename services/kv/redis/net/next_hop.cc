@@ -251,7 +251,7 @@ void NextHop::CountFailure(const std::string& node_id, const std::string& why) {
   if (now_ms >= warning_due_ms_ || failing_until_ms_ != 0) failing_until_ms_ = now_ms + kFailingMs;
   if (now_ms < warning_due_ms_) return;
   warning_due_ms_ = now_ms + kNextWarningMs;
-  Log(LogLevel::kWarn, "cannot pass Redis connections on, so they wait; see the log of the other node",
+  Log(LogLevel::kWarn, "cannot forward Redis connections, so they wait; see the log of the other node",
       {{"node", node_id}, {"address", url_}, {"why", why}});
 }
 

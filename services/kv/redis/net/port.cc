@@ -57,35 +57,35 @@ bool Channel::IsCutOff() const {
   return !inbound_.member.empty() && inbound_.member != port_->route().peer_id;
 }
 
-void Channel::TakeSeat() {
+void Channel::TakeSlot() {
   const std::set<Channel*>& idle = port_->idle_tunnels_;
-  while (!idle.empty() && port_->seats_ + idle.size() >= port_->SeatsMax()) (*idle.begin())->Close();
-  if (port_->seats_ >= port_->SeatsMax()) {
+  while (!idle.empty() && port_->slots_ + idle.size() >= port_->SlotsMax()) (*idle.begin())->Close();
+  if (port_->slots_ >= port_->SlotsMax()) {
     const std::string why =
-        absl::StrCat("max number of clients reached: the node allows ", port_->SeatsMax(),
+        absl::StrCat("max number of clients reached: the node allows ", port_->SlotsMax(),
                      "; use fewer, or raise --memory-bytes-max and the limit of open files");
-    if (port_->strangers_.empty()) {
+    if (port_->offered_slots_.empty()) {
       ++port_->hub()->statistics.rejected;
       ++port_->hub()->statistics.closed;
       return port_->hub()->closing_log.Add(inbound_.peer, why);
     }
-    const std::shared_ptr<Channel> stranger = port_->strangers_.begin()->second->lock();
-    stranger->CloseForLimit(why);
-    stranger->inbound_.seat.reset();
+    const std::shared_ptr<Channel> oldest = port_->offered_slots_.begin()->second->lock();
+    oldest->CloseForLimit(why);
+    oldest->inbound_.slot.reset();
   }
-  ++port_->seats_;
-  inbound_.seat.reset(new uint64_t(++port_->last_seat_), [port = port_](const uint64_t* seat) {
-    --port->seats_;
-    port->strangers_.erase(*seat);
-    delete seat;
+  ++port_->slots_;
+  inbound_.slot.reset(new uint64_t(++port_->last_slot_), [port = port_](const uint64_t* slot) {
+    --port->slots_;
+    port->offered_slots_.erase(*slot);
+    delete slot;
   });
-  OfferSeat();
+  OfferSlot();
   port_->guard()->Exempt(inbound_.name);
   if (port_->hub()->options.gate == nullptr) Trust();
 }
 
-void Channel::OfferSeat() {
-  port_->strangers_[*inbound_.seat] = inbound_.channel;
+void Channel::OfferSlot() {
+  port_->offered_slots_[*inbound_.slot] = inbound_.channel;
 }
 
 void Channel::BeginIdle() {
@@ -99,8 +99,8 @@ void Channel::EndIdle() {
 }
 
 void Channel::Trust() {
-  if (inbound_.seat == nullptr || inbound_.is_for_sentinel || std::exchange(is_trusted_, true)) return;
-  port_->strangers_.erase(*inbound_.seat);
+  if (inbound_.slot == nullptr || inbound_.is_for_sentinel || std::exchange(is_trusted_, true)) return;
+  port_->offered_slots_.erase(*inbound_.slot);
   port_->guard()->Trust([this] { return inbound_.name; });
 }
 
@@ -123,7 +123,7 @@ boost::asio::io_context* Port::NextSocketContext() {
 }
 
 // A client that waits for a primary may need a tunnel, too.
-size_t Port::SeatsMax() const {
+size_t Port::SlotsMax() const {
   const size_t descriptors_each = route_.kind == Route::Kind::kExecute ? 1 : 2;
   return std::min(hub_.options.clients_max, hub_.options.descriptors_max / descriptors_each);
 }

@@ -6,15 +6,15 @@
 // | channel            | task                                                      | next channel         |
 // | Arrival            | greets a client or a member, and waits unread for a route | one of the others    |
 // | Connection         | runs the commands in a Session                            | Arrival, for members |
-// | Tunnel             | passes the bytes on to the next hop, and back             | Arrival, for members |
+// | Tunnel             | forwards the bytes to the next hop, and back             | Arrival, for members |
 // | SentinelConnection | answers a client of the Sentinel port, with any route     | none                 |
 //
 // A member's tunnel carries one client after the other, each with channels of its own. In between, the tunnel
 // is *idle*.
 //
-// Each client and each idle tunnel has one of a limited number of *seats*. If none is free, a newcomer gets
-// the seat of an idle tunnel, or else of the oldest client that has yet to authenticate. If there is no such
-// client, the newcomer is refused.
+// Each client and each idle tunnel has one of a limited number of *connection slots*. If none is free, a
+// newcomer gets the slot of an idle tunnel, or else of the oldest client that has yet to authenticate. If
+// there is no such client, the newcomer is refused.
 //
 // Belongs to the server's thread, except where noted. Include it only in source files.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_NET_PORT_H_
@@ -59,7 +59,7 @@ inline constexpr size_t kReadBytesMax = size_t{64} << 10;
 inline constexpr std::chrono::seconds kLingerTime{30};
 
 // The words of Redis, which client libraries recognise.
-inline constexpr absl::string_view kNoSeatError = "-ERR max number of clients reached\r\n";
+inline constexpr absl::string_view kNoSlotError = "-ERR max number of clients reached\r\n";
 
 // Whether a read has failed only because the other end has finished sending.
 inline bool IsEndOfInput(boost::system::error_code error) {
@@ -72,9 +72,9 @@ struct Inbound {
   std::string name;                           // From ConnectionGuard::Add.
   std::string peer;                           // The client's address as gRPC writes it.
   security::Chain certificates = {};          // Of the client.
-  std::string member = {};                    // The node that has passed the connection on. Empty: none.
+  std::string member = {};                    // The node that has forwarded the connection. Empty: none.
   bool is_for_sentinel = false;               // It has arrived at the Sentinel port.
-  std::shared_ptr<const uint64_t> seat = {};  // Its number. Frees the seat when it is destroyed.
+  std::shared_ptr<const uint64_t> slot = {};  // Its number. Frees the slot when it is destroyed.
   // Leads the guard to the present channel.
   std::shared_ptr<std::weak_ptr<Channel>> channel = std::make_shared<std::weak_ptr<Channel>>();
 };
@@ -109,12 +109,12 @@ class Channel : public std::enable_shared_from_this<Channel> {
   }
   // Whether the connection comes from a member that this node does not reach.
   bool IsCutOff() const;
-  // Sets inbound_.seat, unless the client has to be refused. Call it at most once for a client.
-  void TakeSeat();
-  // Reports that the client has authenticated, so that it keeps its seat. Idempotent.
+  // Sets inbound_.slot, unless the client has to be refused. Call it at most once for a client.
+  void TakeSlot();
+  // Reports that the client has authenticated, so that it keeps its slot. Idempotent.
   void Trust();
-  // Lets a newcomer take the seat, as from a client that has not authenticated. REQUIRES: there is one.
-  void OfferSeat();
+  // Lets a newcomer take the slot, as from a client that has not authenticated. REQUIRES: there is one.
+  void OfferSlot();
   // Between these calls, the channel counts as an idle tunnel. Close must call EndIdle, which is idempotent.
   void BeginIdle();
   void EndIdle();
@@ -184,7 +184,7 @@ class Port {
     }};
   };
 
-  size_t SeatsMax() const;
+  size_t SlotsMax() const;
   void CountChannels() { channel_count_ = channels_.size() - idle_tunnels_.size(); }
   void Refresh();
   void FollowRoute();
@@ -205,10 +205,10 @@ class Port {
   std::set<Channel*> idle_tunnels_;  // A part of channels_.
   std::atomic<size_t> channel_count_{0};
   size_t sessions_ = 0;
-  size_t seats_ = 0;  // Those of clients.
-  uint64_t last_seat_ = 0;
-  // Inbound::channel of the clients that have offered their seat, by its number.
-  std::map<uint64_t, std::shared_ptr<std::weak_ptr<Channel>>> strangers_;
+  size_t slots_ = 0;  // Those of clients.
+  uint64_t last_slot_ = 0;
+  // Inbound::channel of the clients that have offered their slot, by its number.
+  std::map<uint64_t, std::shared_ptr<std::weak_ptr<Channel>>> offered_slots_;
 
   Route route_;
   std::optional<uint64_t> route_changes_;    // PublishedRoute::changes for route_.

@@ -1,5 +1,5 @@
 // The channel of a client of the Sentinel port. It outlasts all routes, because its client waits for news of
-// them. AUTH has no effect here, so the client's seat stays on offer as that of a stranger.
+// them. AUTH has no effect here, so the client stays unauthenticated, and can lose its slot.
 //
 // The channel reads again only after it has answered all requests, and answers only while little output is
 // unsent. So its buffers stay small, and each client gets one short turn at a time.

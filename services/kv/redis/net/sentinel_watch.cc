@@ -15,7 +15,7 @@ bool SentinelWatch::Poll() {
 }
 
 // A node with a full disk is unhealthy, but its clients must still be able to read and delete. A replica that
-// lacks the primary's address names itself, because it passes its clients on.
+// lacks the primary's address names itself, because it forwards its clients.
 SentinelWatch::Master SentinelWatch::MasterFor(const Route& route) const {
   const NodeState health = driver_->health();
   if (route.kind == Route::Kind::kRefuse || health == NodeState::kNotAMember || health == NodeState::kRemoved)

@@ -1,4 +1,4 @@
-// The channel that passes the bytes of a client on to the next hop, and those of the next hop back.
+// The channel that forwards the bytes of a client to the next hop, and those of the next hop back.
 //
 // Each direction has one buffer, and reads again only after it has written that buffer. So a slow reader
 // slows down its own writer and nothing else.
@@ -145,7 +145,7 @@ class Tunnel final : public Channel {
     }
     LeaveIfOver();
     if (is_closed_ || direction == &requests_) return;
-    OfferSeat();
+    OfferSlot();
     // As at the primary, a client that is still sending gets the time to read its last error.
     linger_timer_.expires_after(kLingerTime);
     linger_timer_.async_wait([self = Share(this)](error_code) { self->Close(); });

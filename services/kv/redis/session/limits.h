@@ -54,7 +54,7 @@ inline constexpr size_t kBatchRequestBytesMax = size_t{1} << 20;
 inline constexpr size_t kBatchMemoryBytesMax = size_t{4} << 20;
 // While this much is unsent, no further command runs.
 inline constexpr size_t kOutputBytesMax = size_t{1} << 20;
-inline constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // For strangers, and while memory is tight.
+inline constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // Before AUTH, or if memory is tight.
 inline constexpr size_t kSubscriberBytesMax = size_t{32} << 20;   // As in Redis.
 // While a session is busy, it reads this far ahead.
 inline constexpr size_t kReadAheadBytes = size_t{256} << 10;
@@ -64,8 +64,8 @@ inline constexpr size_t kReadOnlyArgumentsMax = size_t{1} << 20;
 // at most, which suffices for more than a hundred.
 inline constexpr size_t kGapBytesMax = size_t{16} << 10;
 // The limits of Redis for clients that have not authenticated.
-inline constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
-inline constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;
+inline constexpr RequestLimits kUnauthenticatedLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
+inline constexpr size_t kUnauthenticatedInputBytesMax = 2 * kLineBytesMax;
 // The memory for an idle client. The worst case is a replica with TLS to the client and to the primary.
 // With OpenSSL 3.6, each of these two connections takes up to 43 KiB.
 inline constexpr size_t kIdleClientBytesMax = size_t{64} << 10;

@@ -8,7 +8,7 @@ namespace {
 class OutputBufferTest : public ::testing::Test {
  protected:
   OutputBufferTest() {
-    for (uint64_t flush = 1; flush <= 9; ++flush) route_.AddCommit({{HashOfKey("k")}, flush}, Route());
+    for (uint64_t fsync = 1; fsync <= 9; ++fsync) route_.AddCommit({{HashOfKey("k")}, fsync}, Route());
   }
   void Confirm(uint64_t commit_number, uint64_t route_version = 0) {
     Route route;

@@ -3,7 +3,7 @@
 //
 // Both nodes name the primary as the master, and list each other as a sentinel. Some clients replace their
 // own list by that answer, so it never leaves the other node out, or marks it as down. There are no replicas
-// to read from, because the replica passes its clients on.
+// to read from, because the replica forwards its clients.
 //
 // The port shares nothing with the sessions of the Redis port: no keys, channels or users. It has nothing to
 // protect, so it accepts any password, and checks none.

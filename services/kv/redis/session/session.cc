@@ -41,8 +41,9 @@ void Session::Refuse() {
 void Session::Receive(absl::string_view bytes) {
   if (phase_ != Phase::kOpen) return;
   input_.Append(bytes);
-  if (!client_.login.IsKnown() && input_.unparsed_bytes() > kStrangerInputBytesMax)
-    Fail(absl::StrCat("more than ", kStrangerInputBytesMax, " bytes of requests wait; authenticate first"));
+  if (!client_.login.IsKnown() && input_.unparsed_bytes() > kUnauthenticatedInputBytesMax)
+    Fail(absl::StrCat("more than ", kUnauthenticatedInputBytesMax,
+                      " bytes of requests wait; authenticate first"));
 }
 
 void Session::EndInput() {
@@ -154,7 +155,8 @@ bool Session::TakeRequest() {
 const Request* Session::NextRequest() {
   RequestLimits limits = {.bytes_max = hub_->options.limits().request_bytes()};
   if (!client_.login.MayWrite()) limits.arguments_max = kReadOnlyArgumentsMax;
-  const absl::StatusOr<const Request*> next = input_.Peek(client_.login.IsKnown() ? limits : kStrangerLimits);
+  const absl::StatusOr<const Request*> next =
+      input_.Peek(client_.login.IsKnown() ? limits : kUnauthenticatedLimits);
   if (next.ok()) {
     if (*next == nullptr && input_.has_ended()) Drain();
     return *next;
@@ -229,7 +231,7 @@ void Session::FillGaps(Job* job, std::string* reply) {
   *reply = std::move(filled.append(*reply, copied_bytes));
 }
 
-// Passes on the results of a job that has ended, and holds its reply. A message waits for all earlier writes,
+// Forwards the results of a job that has ended, and holds its reply. A message waits for all earlier writes,
 // because it may announce one. Its publisher waits as long, so that the held messages stay few.
 void Session::Finish(Context* context, uint64_t commit_number_max) {
   if (!context->publications.empty()) context->keys.AddAll();
@@ -421,7 +423,7 @@ bool Session::AskForMemory() {
     if (batch_.expected_reply_bytes() > Backpressure::kSmallBytesMax) demand = kLargeReply;
     if (RequestBytes() > Backpressure::kSmallBytesMax) demand = kLargeRequests;
   }
-  // A stranger needs little memory, and may be about to log in as a writer.
+  // An unauthenticated client needs little memory, and may be about to log in as a writer.
   return hub_->backpressure.Admit(id_, demand, client_.login.MayWrite() || !client_.login.IsKnown());
 }
 
@@ -430,7 +432,7 @@ void Session::CountBytes() {
       RequestBytes() + output_.memory_bytes() + client_.multi.watched_bytes() + client_.subscriber.bytes();
   if (Is<ForBatch>()) bytes += batch_.expected_reply_bytes();
   if (Is<ForElements>()) bytes += std::get<ForElements>(state_).command->bytes();
-  account_.set_is_stranger(!client_.login.IsKnown());
+  account_.set_is_unauthenticated(!client_.login.IsKnown());
   account_.SetIsReader(client_.login.IsKnown() && !client_.login.MayWrite());
   account_.set_is_behind(output_.unsent_bytes() > Backpressure::kSmallBytesMax &&
                          (!client_.subscriber.empty() || hub_->publisher.IsMonitor(id_)));

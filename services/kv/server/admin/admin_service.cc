@@ -72,7 +72,7 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
   };
   refusal = driver->PostToFailover([driver, end](RawNode* node) {
     const absl::Status result = node->Force();
-    result.ok() ? driver->FlushThen(end) : end(result);
+    result.ok() ? driver->FsyncThen(end) : end(result);
   });
   if (!refusal.ok()) end(refusal);
 }
@@ -135,7 +135,7 @@ void MergeRescued(Driver* driver, const Limits& limits, std::unique_ptr<RescueCa
     const absl::StatusOr<bool> is_merged = node->Rescue(std::move(*part));
     if (!is_merged.value_or(false)) return end(is_merged.status());
     pending->call->response()->set_merged(true);
-    driver->FlushThen(end);
+    driver->FsyncThen(end);
   });
 }
 

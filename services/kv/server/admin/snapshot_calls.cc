@@ -138,9 +138,9 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
 
   void OnSendInitialMetadataDone(bool ok) override {
     if (!ok) return Fail(absl::CancelledError("the caller has gone"));
-    // Flushes first. Otherwise the snapshot could contain writes that a power failure removes from this node,
+    // Fsyncs first. Otherwise the snapshot could contain writes that a power failure removes from this node,
     // and a later restore would bring back only some of them.
-    if (absl::Status status = calls_->storage_->Flush(); !status.ok()) return Fail(status);
+    if (absl::Status status = calls_->storage_->Fsync(); !status.ok()) return Fail(status);
     WriteNext();
   }
 

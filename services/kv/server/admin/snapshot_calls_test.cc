@@ -36,18 +36,18 @@ using testing::Await;
 using testing::NoPeers;
 using testing::Waiter;
 
-// Counts flushes, and fails them on request.
-class FlushCountingStorage : public MemoryStorage {
+// Counts fsyncs, and fails them on request.
+class FsyncCountingStorage : public MemoryStorage {
  public:
-  absl::Status Flush() override {
-    ++flushes_;
-    return fails_ ? absl::UnavailableError("no disk") : MemoryStorage::Flush();
+  absl::Status Fsync() override {
+    ++fsyncs_;
+    return fails_ ? absl::UnavailableError("no disk") : MemoryStorage::Fsync();
   }
-  int flushes() const { return flushes_; }
-  void FailFlushes() { fails_ = true; }
+  int fsyncs() const { return fsyncs_; }
+  void FailFsyncs() { fails_ = true; }
 
  private:
-  std::atomic<int> flushes_{0};
+  std::atomic<int> fsyncs_{0};
   std::atomic<bool> fails_{false};
 };
 
@@ -181,7 +181,7 @@ class SnapshotCallTest : public ::testing::Test {
     });
   }
 
-  FlushCountingStorage storage_;
+  FsyncCountingStorage storage_;
   NoPeers outbox_;
   size_t values_without_snapshot_ = 0;
   std::unique_ptr<RawNode> node_;
@@ -295,12 +295,12 @@ TEST_F(SnapshotCallTest, ShutdownDoesNotWaitForAStalledClient) {
 }
 
 // A snapshot may be restored after a power failure. It must not contain writes that the node has lost.
-TEST_F(SnapshotCallTest, FlushesTheStorageBeforeSendingData) {
+TEST_F(SnapshotCallTest, FsyncsTheStorageBeforeSendingData) {
   Start();
-  const int before = storage_.flushes();
+  const int before = storage_.fsyncs();
   EXPECT_TRUE(Caller(channel_).ReadToEnd().ok());
-  EXPECT_GT(storage_.flushes(), before);
-  storage_.FailFlushes();
+  EXPECT_GT(storage_.fsyncs(), before);
+  storage_.FailFsyncs();
   Caller refused(channel_);
   EXPECT_EQ(refused.ReadToEnd().code(), absl::StatusCode::kUnavailable);
   EXPECT_EQ(refused.bytes(), "");

@@ -49,7 +49,7 @@ void AddKeysOfRequest(const google::protobuf::Message& message, v1::TraceEvent* 
 std::shared_ptr<CallLabel> LabelAtPair(const grpc::CallbackServerContext& context,
                                        const google::protobuf::Message* request) {
   auto label = std::make_shared<CallLabel>();
-  label->peer = PassedOnBy(context);
+  label->peer = ForwardedBy(context);
   if (request == nullptr) return label;
   const google::protobuf::Reflection& reflection = *request->GetReflection();
   const auto field = [request](const char* name) { return request->GetDescriptor()->FindFieldByName(name); };
@@ -70,12 +70,12 @@ v1::TraceEventKind KindOfStep(CallEvent::Kind kind) {
       return v1::TRACE_EVENT_KIND_REQUEST;
     case CallEvent::Kind::kResponse:
       return v1::TRACE_EVENT_KIND_RESPONSE;
-    case CallEvent::Kind::kPassOn:
-      return v1::TRACE_EVENT_KIND_PASS_ON;
+    case CallEvent::Kind::kForward:
+      return v1::TRACE_EVENT_KIND_FORWARD;
     case CallEvent::Kind::kPeerResponse:
       return v1::TRACE_EVENT_KIND_PEER_RESPONSE;
-    case CallEvent::Kind::kPassUnchanged:
-      return v1::TRACE_EVENT_KIND_PASS_UNCHANGED;
+    case CallEvent::Kind::kForwardUnchanged:
+      return v1::TRACE_EVENT_KIND_FORWARD_UNCHANGED;
     case CallEvent::Kind::kRefusal:
       return v1::TRACE_EVENT_KIND_REFUSAL;
   }
@@ -135,9 +135,9 @@ void LogEvent(const v1::TraceEvent& event) {
       break;
     case v1::TRACE_EVENT_KIND_REQUEST:
     case v1::TRACE_EVENT_KIND_RESPONSE:
-    case v1::TRACE_EVENT_KIND_PASS_ON:
+    case v1::TRACE_EVENT_KIND_FORWARD:
     case v1::TRACE_EVENT_KIND_PEER_RESPONSE:
-    case v1::TRACE_EVENT_KIND_PASS_UNCHANGED:
+    case v1::TRACE_EVENT_KIND_FORWARD_UNCHANGED:
       fields.emplace_back("type", event.detail());
       break;
     default:
@@ -182,7 +182,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   }
 
   // Sends the queued events, or an empty message after a quiet second.
-  void Flush(uint64_t now_ms) {
+  void Fsync(uint64_t now_ms) {
     {
       absl::MutexLock lock(&mutex_);
       const bool is_due = !queue_.empty() || now_ms >= last_message_ms_ + calls_->options_.quiet_ms_max;
@@ -201,7 +201,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
       absl::MutexLock lock(&mutex_);
       writing_ = false;
     }
-    Flush(MonotonicMs());
+    Fsync(MonotonicMs());
     lifecycle_.End();
   }
 
@@ -355,7 +355,7 @@ void TraceCalls::PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left
 }
 
 void TraceCalls::Poll(uint64_t now_ms) {
-  for (const auto& [raw, stream] : streams()) stream->Flush(now_ms);
+  for (const auto& [raw, stream] : streams()) stream->Fsync(now_ms);
 }
 
 void TraceCalls::Drain() {

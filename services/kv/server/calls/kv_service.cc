@@ -149,13 +149,13 @@ ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Byte
 }
 
 grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* KvServiceImpl::BulkWrite(Context* context) {
-  if (!node_context_->PassesOn(*context)) return bulks_.BulkWrite(context);
-  return node_context_->proxy()->PassOn(v1::BulkWriteRequest::descriptor(), context);
+  if (!node_context_->Forwards(*context)) return bulks_.BulkWrite(context);
+  return node_context_->proxy()->Forward(v1::BulkWriteRequest::descriptor(), context);
 }
 
 grpc::ServerWriteReactor<grpc::ByteBuffer>* KvServiceImpl::Watch(Context* context, const Bytes* in) {
-  if (!node_context_->PassesOn(*context)) return watches_.Watch(context, in);
-  return node_context_->proxy()->PassOn(v1::WatchRequest::descriptor(), context, *in);
+  if (!node_context_->Forwards(*context)) return watches_.Watch(context, in);
+  return node_context_->proxy()->Forward(v1::WatchRequest::descriptor(), context, *in);
 }
 
 // An error such as WRONG_TYPE shows the key, too.
@@ -176,8 +176,8 @@ void KvServiceImpl::AnswerKeys(std::unique_ptr<Call> call, const KeySet& keys, c
 template <typename Request, typename Response, typename Then>
 ServerUnaryReactor* KvServiceImpl::BeginRead(Context* context, const Bytes* in, Bytes* out, Then then) {
   using Call = RawCall<Request, Response>;
-  if (node_context_->PassesOn(*context))
-    return node_context_->proxy()->PassOn(Request::descriptor(), context, *in, out);
+  if (node_context_->Forwards(*context))
+    return node_context_->proxy()->Forward(Request::descriptor(), context, *in, out);
   const auto admit = [this, then](std::unique_ptr<Call> call) {
     AdmitCall(node_context_, std::move(call), AfterSession<Call>(node_context_, then),
               ReadCounter<HighestCounter>());

@@ -305,8 +305,8 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
                                       grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                       grpc::ByteBuffer* out, security::Right right) {
   using Call = RawCall<Request, Response>;
-  if (node_context->PassesOn(*context))
-    return node_context->proxy()->PassOn(Request::descriptor(), context, *in, out);
+  if (node_context->Forwards(*context))
+    return node_context->proxy()->Forward(Request::descriptor(), context, *in, out);
   const auto propose = [node_context](std::unique_ptr<Call> call, Proposal proposal) {
     const absl::StatusOr<RouteVersion> route_version = node_context->CheckPrimary(Need::kKeys);
     if (!route_version.ok()) return Call::Fail(std::move(call), route_version.status());

@@ -56,7 +56,7 @@ class NodeContext : public CallContext {
   // Null in a cluster.
   Proxy* proxy() const { return proxy_.get(); }
   // Whether a call on keys belongs to the proxy.
-  bool PassesOn(const grpc::CallbackServerContext& context) const {
+  bool Forwards(const grpc::CallbackServerContext& context) const {
     return proxy_ != nullptr && !proxy_->RunsHere(context);
   }
   // Returns OK if a new write gets a higher timestamp than all writes of the session. Admit ensures this

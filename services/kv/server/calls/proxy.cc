@@ -21,11 +21,11 @@
 namespace lamppost::kv {
 namespace {
 
-// The metadata of a passed-on call: the replica's timestamp, and ClusterId::final_value in decimal.
-constexpr char kPassedOnKey[] = "lamppost-passed-on-bin";
+// The metadata of a forwarded call: the replica's timestamp, and ClusterId::final_value in decimal.
+constexpr char kForwardedKey[] = "lamppost-forwarded-bin";
 constexpr char kClusterIdKey[] = "lamppost-cluster-id";
 // gRPC sets the first key in each further attempt (gRFC A6). Applications must not send keys with its prefix,
-// so a passed-on call has the second one.
+// so a forwarded call has the second one.
 constexpr char kPreviousAttemptsKey[] = "grpc-previous-rpc-attempts";
 constexpr char kRepeatedKey[] = "lamppost-repeated";
 
@@ -77,15 +77,15 @@ bool IsRepeated(const grpc::CallbackServerContext& context) {
          security::MetadataOf(context, kRepeatedKey);
 }
 
-std::string PassedOnBy(const grpc::CallbackServerContext& context) {
-  const std::optional<std::string> passed_on = security::MetadataOf(context, kPassedOnKey);
+std::string ForwardedBy(const grpc::CallbackServerContext& context) {
+  const std::optional<std::string> forwarded = security::MetadataOf(context, kForwardedKey);
   clock::v1::Timestamp sender;
-  return passed_on && sender.ParseFromString(*passed_on) && CheckNodeId(sender.node_id()).ok()
+  return forwarded && sender.ParseFromString(*forwarded) && CheckNodeId(sender.node_id()).ok()
              ? sender.node_id()
              : "";
 }
 
-// The part of a passed-on call that does not depend on its number of messages. The clock counts the same
+// The part of a forwarded call that does not depend on its number of messages. The clock counts the same
 // messages as events as for a call that runs here (call_context.h). The others pass unchanged.
 class Proxy::Call : public std::enable_shared_from_this<Call> {
  public:
@@ -112,21 +112,21 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
         return status;
     }
     call_context_->Trust(*context_);
-    if (security::MetadataOf(*context_, kPassedOnKey))
-      return NoPrimary("is not connected to the node that has passed the call on");
+    if (security::MetadataOf(*context_, kForwardedKey))
+      return NoPrimary("is not connected to the node that has forwarded the call");
     if (absl::Status status = call_context_->CheckReader(*context_); !status.ok()) return status;
-    absl::StatusOr<Seat> seat = proxy_->TakeSeat(shared_from_this(), method_.kind);
-    if (!seat.ok()) return seat.status();
-    seat_ = *std::move(seat);
+    absl::StatusOr<Slot> slot = proxy_->TakeSlot(shared_from_this(), method_.kind);
+    if (!slot.ok()) return slot.status();
+    slot_ = *std::move(slot);
     clock::v1::Timestamp timestamp;
     call_context_->ShowClock(&timestamp);
-    primary_context_->AddMetadata(kPassedOnKey, timestamp.SerializeAsString());
-    primary_context_->AddMetadata(kClusterIdKey, absl::StrCat(seat_.cluster_id));
+    primary_context_->AddMetadata(kForwardedKey, timestamp.SerializeAsString());
+    primary_context_->AddMetadata(kClusterIdKey, absl::StrCat(slot_.cluster_id));
     if (!method_.only_reads && IsRepeated(*context_)) primary_context_->AddMetadata(kRepeatedKey, "1");
     return absl::OkStatus();
   }
 
-  grpc::GenericStub Stub() const { return grpc::GenericStub(seat_.connection->channel); }
+  grpc::GenericStub Stub() const { return grpc::GenericStub(slot_.connection->channel); }
 
   // Returns the request for the primary. A counter that is ahead of this node's stays in it, because only the
   // primary knows whether the client may move the clock. This node then follows the response.
@@ -139,9 +139,9 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     if (!is_stream()) label_ = of_client;
     const std::shared_ptr<const CallLabel> label = WithPrimary(of_client);
     const std::optional<uint64_t> counter =
-        call_context_->AdmitNow({type, request.counter(), label, CallEvent::Kind::kPassOn});
+        call_context_->AdmitNow({type, request.counter(), label, CallEvent::Kind::kForward});
     if (counter) return request.With(call_context_->TimestampOf(*counter));
-    call_context_->Note({.kind = CallEvent::Kind::kPassUnchanged, .type = type, .label = label});
+    call_context_->Note({.kind = CallEvent::Kind::kForwardUnchanged, .type = type, .label = label});
     return request.Unchanged();
   }
   // Calls `then` on any thread, with the response for the client.
@@ -175,7 +175,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
 
   // REQUIRES: the call to the primary has ended, or will never start.
   void End(const absl::Status& status) {
-    LeaveSeat();
+    LeaveSlot();
     const uint64_t counter =
         are_responses_events_ ? call_context_->Tick(nullptr, label_, status) : call_context_->Read();
     Finish(call_context_->Failure(context_, status, counter));
@@ -191,8 +191,8 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     Finish(call_context_->Failure(context_, error, counter));
   }
 
-  void LeaveSeat() {
-    if (seat_.connection != nullptr) proxy_->Leave(this, seat_);
+  void LeaveSlot() {
+    if (slot_.connection != nullptr) proxy_->Leave(this, slot_);
   }
 
   Proxy* const proxy_;
@@ -201,7 +201,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
   Context* const context_;  // Valid until Finish.
   const std::unique_ptr<grpc::ClientContext> primary_context_;
   absl::Mutex mutex_;
-  absl::Status refusal_ ABSL_GUARDED_BY(mutex_);  // Why this node has passed on no further request.
+  absl::Status refusal_ ABSL_GUARDED_BY(mutex_);  // Why this node has forwarded no further request.
 
  private:
   virtual void Finish(const grpc::Status& status) = 0;
@@ -221,7 +221,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     const std::shared_ptr<CallLabel> label = call_context_->LabelOf(*context_);
     if (label == nullptr) return nullptr;
     if (of_client != nullptr) *label = *of_client;
-    label->peer = seat_.primary;
+    label->peer = slot_.primary;
     return label;
   }
 
@@ -238,7 +238,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     return PrimaryLost(absl::StrCat("the connection to it has failed (", status.message(), ")"));
   }
 
-  Seat seat_;
+  Slot slot_;
   std::shared_ptr<const CallLabel> label_;  // Of a unary call. Constant once its request has left.
   std::atomic<bool> are_responses_events_{false};
   absl::Status abort_reason_ ABSL_GUARDED_BY(mutex_);
@@ -273,7 +273,7 @@ class Proxy::UnaryCall : public Call {
       if (absl::Status status = call_context_->CheckReader(*context_, response.Length()); !status.ok())
         return End(status);
     }
-    LeaveSeat();
+    LeaveSlot();
     *out_ = call_context_->ResponseBytes(*context_, std::move(response));
     Finish(grpc::Status::OK);
   }
@@ -488,10 +488,10 @@ std::vector<std::shared_ptr<Proxy::Call>> Proxy::calls() const {
 // Suppose that the primary has died, and that a node of another pair has taken its address. That node must
 // not run the calls of this pair.
 bool Proxy::RunsHere(const Context& context) const {
-  const std::optional<std::string> passed_on = security::MetadataOf(context, kPassedOnKey);
-  if (!passed_on) return !is_replica_;
+  const std::optional<std::string> forwarded = security::MetadataOf(context, kForwardedKey);
+  if (!forwarded) return !is_replica_;
   clock::v1::Timestamp sender;
-  if (!sender.ParseFromString(*passed_on)) return false;
+  if (!sender.ParseFromString(*forwarded)) return false;
   const std::optional<std::string> cluster_id = security::MetadataOf(context, kClusterIdKey);
   absl::MutexLock lock(&mutex_);
   const bool is_of_this_pair =
@@ -499,7 +499,7 @@ bool Proxy::RunsHere(const Context& context) const {
   return is_of_this_pair && !route_.peer_id.empty() && sender.node_id() == route_.peer_id;
 }
 
-absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, Kind kind) {
+absl::StatusOr<Proxy::Slot> Proxy::TakeSlot(const std::shared_ptr<Call>& call, Kind kind) {
   constexpr char kNoLink[] = "is the replica, and has no link to the primary";
   absl::MutexLock lock(&mutex_);
   if (is_draining_) return ShuttingDown();
@@ -527,29 +527,29 @@ absl::StatusOr<Proxy::Seat> Proxy::TakeSeat(const std::shared_ptr<Call>& call, K
   }
   ++(*free)->calls;
   calls_.emplace(call.get(), call);
-  return Seat{*free, route_.cluster_id, route_.peer_id};
+  return Slot{*free, route_.cluster_id, route_.peer_id};
 }
 
-void Proxy::Leave(Call* call, const Seat& seat) {
+void Proxy::Leave(Call* call, const Slot& slot) {
   absl::MutexLock lock(&mutex_);
-  --seat.connection->calls;
+  --slot.connection->calls;
   calls_.erase(call);
 }
 
-grpc::ServerUnaryReactor* Proxy::PassOn(const Descriptor* request, Context* context, const Bytes& in,
-                                        Bytes* out) {
+grpc::ServerUnaryReactor* Proxy::Forward(const Descriptor* request, Context* context, const Bytes& in,
+                                         Bytes* out) {
   return std::make_shared<UnaryCall>(this, request, context, out)->Begin(in);
 }
 
-grpc::ServerWriteReactor<grpc::ByteBuffer>* Proxy::PassOn(const Descriptor* request, Context* context,
-                                                          const Bytes& in) {
+grpc::ServerWriteReactor<grpc::ByteBuffer>* Proxy::Forward(const Descriptor* request, Context* context,
+                                                           const Bytes& in) {
   const auto stream = std::make_shared<ServerStream>(this, request, context);
   stream->Begin(in);
   return stream.get();
 }
 
-grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Proxy::PassOn(const Descriptor* request,
-                                                                           Context* context) {
+grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Proxy::Forward(const Descriptor* request,
+                                                                            Context* context) {
   const auto stream = std::make_shared<BidiStream>(this, request, context);
   stream->Begin();
   return stream.get();

@@ -1,15 +1,15 @@
-// Passes the calls of a pair's replica on to its primary.
+// Forwards the calls of a pair's replica to its primary.
 //
 // The proxy moves the messages of any method as bytes, and replaces only their clocks. It authenticates the
 // client, and the primary then decides on its rights (security::Gate::SetProxy). A call keeps its deadline
-// and its cancellation. It is passed on at most once, and never repeated:
+// and its cancellation. It is forwarded at most once, and never repeated:
 //
 // | the call                                                     | ends with                         |
-// | finds no link to the primary, or has already been passed on  | NO_PRIMARY: it has had no effect  |
+// | finds no link to the primary, or has already been forwarded  | NO_PRIMARY: it has had no effect  |
 // | is on its way when the connection ends, or the route changes | PRIMARY_LOST: its effect is open  |
 // | gets an answer or an error from the primary                  | that answer or error              |
 //
-// Passed-on calls have connections of their own, so they delay neither heartbeats nor Syncs. Reads, writes
+// Forwarded calls have connections of their own, so they delay neither heartbeats nor Syncs. Reads, writes
 // and streams do not share connections either, so each kind has its own limit.
 //
 // A connection presents this node's certificate only once. After a reload, new calls therefore get new
@@ -48,10 +48,10 @@ namespace lamppost::kv {
 constexpr int kPairCallsPerConnection = 100;
 
 // Whether the client's gRPC library has repeated the call by itself, under a retry policy. That also holds
-// for a call that the replica has passed on.
+// for a call that the replica has forwarded.
 bool IsRepeated(const grpc::CallbackServerContext& context);
-// Returns the id of the node that says that it has passed the call on. Empty for the call of a client.
-std::string PassedOnBy(const grpc::CallbackServerContext& context);
+// Returns the id of the node that says that it has forwarded the call. Empty for the call of a client.
+std::string ForwardedBy(const grpc::CallbackServerContext& context);
 
 // The way to the peer. Both functions are thread-safe, and do not block.
 struct PrimaryLink {
@@ -77,15 +77,15 @@ class Proxy {
 
   // Call it after each change of the route. Until then, all calls run here.
   void Follow(const Route& route, PrimaryLink link);
-  // Ends the streams, which would otherwise run for ever, and passes no further call on.
+  // Ends the streams, which would otherwise run for ever, and forwards no further call.
   void Drain();
 
   // Whether this node has to run the call itself, or to refuse it. If not, use one of the functions below.
   bool RunsHere(const Context& context) const;
   // request: the type of the method's requests, which names the method.
-  grpc::ServerUnaryReactor* PassOn(const Descriptor* request, Context* context, const Bytes& in, Bytes* out);
-  grpc::ServerWriteReactor<Bytes>* PassOn(const Descriptor* request, Context* context, const Bytes& in);
-  grpc::ServerBidiReactor<Bytes, Bytes>* PassOn(const Descriptor* request, Context* context);
+  grpc::ServerUnaryReactor* Forward(const Descriptor* request, Context* context, const Bytes& in, Bytes* out);
+  grpc::ServerWriteReactor<Bytes>* Forward(const Descriptor* request, Context* context, const Bytes& in);
+  grpc::ServerBidiReactor<Bytes, Bytes>* Forward(const Descriptor* request, Context* context);
 
  private:
   class Call;
@@ -107,14 +107,14 @@ class Proxy {
     int calls = 0;  // Guarded by mutex_.
   };
   // What a call needs to reach the primary.
-  struct Seat {
+  struct Slot {
     std::shared_ptr<Connection> connection;
     uint64_t cluster_id = 0;
     std::string primary;  // Its id.
   };
 
-  absl::StatusOr<Seat> TakeSeat(const std::shared_ptr<Call>& call, Kind kind);
-  void Leave(Call* call, const Seat& seat);
+  absl::StatusOr<Slot> TakeSlot(const std::shared_ptr<Call>& call, Kind kind);
+  void Leave(Call* call, const Slot& slot);
   std::vector<std::shared_ptr<Call>> calls() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   CallContext* const call_context_;
@@ -127,7 +127,7 @@ class Proxy {
   bool is_draining_ ABSL_GUARDED_BY(mutex_) = false;
   std::array<std::vector<std::shared_ptr<Connection>>, kKinds> connections_ ABSL_GUARDED_BY(mutex_);
   uint64_t policy_number_ ABSL_GUARDED_BY(mutex_) = 0;  // Of the gate, before connections_ were made.
-  absl::flat_hash_map<Call*, std::weak_ptr<Call>> calls_ ABSL_GUARDED_BY(mutex_);  // Those with a seat.
+  absl::flat_hash_map<Call*, std::weak_ptr<Call>> calls_ ABSL_GUARDED_BY(mutex_);  // Those with a slot.
 };
 
 }  // namespace lamppost::kv

@@ -82,7 +82,7 @@ class ProxyingReplica : public v1::KvService::WithRawCallbackMethod_Put<v1::KvSe
   explicit ProxyingReplica(Proxy* proxy) : proxy_(proxy) {}
 
   grpc::ServerUnaryReactor* Put(Proxy::Context* context, const Proxy::Bytes* in, Proxy::Bytes* out) override {
-    return proxy_->PassOn(v1::PutRequest::descriptor(), context, *in, out);
+    return proxy_->Forward(v1::PutRequest::descriptor(), context, *in, out);
   }
 
  private:
@@ -171,7 +171,7 @@ TEST_F(ProxyTest, PassesTheMarkOfARepeatedCallOn) {
 }
 
 TEST_F(ProxyTest, SaysThatACallHasHadNoEffectOnlyIfItHasNotLeft) {
-  EXPECT_EQ(ReasonOfPut("key", {{"lamppost-passed-on-bin", ""}}), "NO_PRIMARY");
+  EXPECT_EQ(ReasonOfPut("key", {{"lamppost-forwarded-bin", ""}}), "NO_PRIMARY");
   is_connected_ = false;
   EXPECT_EQ(ReasonOfPut("key"), "NO_PRIMARY");
   EXPECT_EQ(primary_.calls(), 0u);

@@ -416,7 +416,7 @@ TEST(SyncCodecTest, RejectsTooManyVersionVectorEntries) {
             "MESSAGE_INVALID");
 }
 
-// The causal context would have two values for one origin, and a relay could pass on only one of them.
+// The causal context would have two values for one origin, and a relay could carry only one of them.
 TEST(SyncCodecTest, RejectsADuplicateOrigin) {
   v1::SyncRequest wire = WireOf(FullMessage());
   ASSERT_TRUE(Decoded(wire).ok());

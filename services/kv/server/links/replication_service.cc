@@ -186,7 +186,8 @@ class InboundStream : public SyncReactor {
   grpc::ByteBuffer request_;          // The message of the read in progress.
   SyncMessage message_;               // The latest message that was read.
   grpc::ByteBuffer response_;         // The message of the write in progress.
-  // Unset until the sender has proved to be a member, so that no stranger fills the memory with frames.
+  // Unset until the sender has proved to be a member, so that no unauthenticated client fills the memory with
+  // frames.
   std::optional<FrameReader> frames_;
   uint64_t next_report_ms_ = 0;
   StreamLifecycle lifecycle_;
@@ -246,8 +247,8 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
       const absl::Status status = check_can_vouch_({request.clock().node_id(), request.cluster()}, owed);
       if (!status.ok()) return finish(status);
       // The caller gives up its own copy of the writes.
-      node_context_->driver()->FlushThen(
-          [this, finish](const absl::Status& flush) { flush.ok() ? scrub_(finish) : finish(flush); });
+      node_context_->driver()->FsyncThen(
+          [this, finish](const absl::Status& fsync) { fsync.ok() ? scrub_(finish) : finish(fsync); });
     });
   };
   return BeginCall<v1::VouchRequest, v1::VouchResponse>(node_context_, context, in, out,

@@ -9,7 +9,7 @@ MetricFamilies BackupMetrics::Collect() const {
   MetricFamilyBuilder saved(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_seconds",
                             "When the newest backup was saved, in seconds since 1970; 0: there is none.");
   MetricFamilyBuilder failed(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_failed",
-                             "1 if the latest attempt to save a backup or to pass it on has failed.");
+                             "1 if the latest attempt to save a backup or to run its command has failed.");
   if (!directory_.empty()) {
     const BackupState state = ReadBackupState(directory_, absl::Now()).value_or(BackupState());
     saved.Add(static_cast<double>(absl::ToUnixSeconds(state.saved.value_or(absl::UnixEpoch()))));

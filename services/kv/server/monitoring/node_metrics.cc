@@ -302,9 +302,9 @@ void AddCommits(const ServerFacts& server, MetricFamilies* families) {
                       "Duration of commits, without the fsync.")
       .Add(server.commit_seconds)
       .MoveTo(families);
-  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_flush_seconds",
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_fsync_seconds",
                       "Duration of the fsyncs of the log. One fsync can cover several commits.")
-      .Add(server.flush_seconds)
+      .Add(server.fsync_seconds)
       .MoveTo(families);
   MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_writes", "Client writes per commit.")
       .Add(server.commit_writes)
@@ -391,7 +391,7 @@ ServerFacts NodeMetrics::Server() const {
   facts.queued_bytes_max = options.queued_bytes_max;
   facts.overloaded = meter.overloaded.load(std::memory_order_relaxed);
   facts.commit_seconds = meter.commit_seconds.Collect().histogram;
-  facts.flush_seconds = meter.flush_seconds.Collect().histogram;
+  facts.fsync_seconds = meter.fsync_seconds.Collect().histogram;
   facts.commit_writes = meter.commit_writes.Collect().histogram;
   facts.committed_bytes = meter.committed_bytes.load(std::memory_order_relaxed);
   facts.disk_free_bytes = meter.disk_free_bytes.load(std::memory_order_relaxed);

@@ -48,7 +48,7 @@ struct ServerFacts {
   uint64_t queued_bytes_max = 0;
   uint64_t overloaded = 0;
   prometheus::ClientMetric::Histogram commit_seconds;
-  prometheus::ClientMetric::Histogram flush_seconds;
+  prometheus::ClientMetric::Histogram fsync_seconds;
   prometheus::ClientMetric::Histogram commit_writes;
   uint64_t committed_bytes = 0;
   uint64_t disk_free_bytes = 0;

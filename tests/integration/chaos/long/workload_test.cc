@@ -177,8 +177,8 @@ TEST(LongWorkload, FindsAChangedExpiryOfEachKey) {
 
 TEST(LongWorkload, FindsKeysAndFieldsThatNoClientHasWritten) {
   World world;
-  world.keys["stranger"].text = "x";
-  world.keys["map:0"].fields["stranger"] = "x";
+  world.keys["outsider"].text = "x";
+  world.keys["map:0"].fields["outsider"] = "x";
   EXPECT_EQ(world.Check().size(), 2u);
 }
 

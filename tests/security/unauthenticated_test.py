@@ -1,4 +1,4 @@
-"""Strangers, who have no password and no valid certificate, do their worst to the ports of a pair with a secret.
+"""Clients without a password or a valid certificate do their worst to the ports of a pair with a secret.
 
 CostTest compares processor times within one run. In FloodTest, no write may wait for more than 2 s, and the roles of
 the nodes must stay. A machine that stands still can break these two rules, too, but not each time. So such a case fails
@@ -75,8 +75,8 @@ def call_with_grpc(port, context, path, count, message=b""):
                 ended += head[3] == HEADERS and head[4] & END_STREAM
 
 
-class StrangerTest(secret_test.SecretPairTest):
-    def stranger(self, protocol, fillers=None, key=USUAL_KEY, version=ssl.TLSVersion.TLSv1_3):
+class UnauthenticatedTest(secret_test.SecretPairTest):
+    def intruder(self, protocol, fillers=None, key=USUAL_KEY, version=ssl.TLSVersion.TLSv1_3):
         """Returns a context with a self-signed certificate and that many further ones. None: no certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode, context.maximum_version = False, ssl.CERT_NONE, version
@@ -102,7 +102,7 @@ class StrangerTest(secret_test.SecretPairTest):
                 "redis": self.primary.redis_port}
 
 
-class CostTest(StrangerTest):
+class CostTest(UnauthenticatedTest):
     def setUp(self):
         self.start_servers()
 
@@ -112,7 +112,7 @@ class CostTest(StrangerTest):
         return max(processor_seconds(server) - before, 0.05)  # The kernel counts in steps of 10 ms.
 
     def assert_chain_is_free(self, server, protocol, work):
-        without, with_chain = (self.cost(server, work, self.stranger(protocol, fillers)) for fillers in (None, 31))
+        without, with_chain = (self.cost(server, work, self.intruder(protocol, fillers)) for fillers in (None, 31))
         self.assertLess(with_chain, 4 * without)
 
     def test_grpc_calls_do_not_verify_the_chain_again(self):
@@ -150,15 +150,15 @@ class CostTest(StrangerTest):
 
         for protocol, port in self.tls_ports().items():
             for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
-                usual = self.cost(self.primary, shake_hands, port, self.stranger(protocol, version=version))
+                usual = self.cost(self.primary, shake_hands, port, self.intruder(protocol, version=version))
                 for fillers, key in (200, USUAL_KEY), (31, COMPRESSED_KEY):
                     with self.subTest(protocol=protocol, version=version, key=key):
-                        tls = self.stranger(protocol, fillers, key, version)
+                        tls = self.intruder(protocol, fillers, key, version)
                         self.assertLess(self.cost(self.primary, shake_hands, port, tls), 3 * usual)
 
     def test_the_log_explains_a_refused_key(self):
         with self.assertRaises(OSError):
-            connect(self.primary.port, self.stranger("h2", 1, UNNAMED_CURVE, ssl.TLSVersion.TLSv1_2)).close()
+            connect(self.primary.port, self.intruder("h2", 1, UNNAMED_CURVE, ssl.TLSVersion.TLSv1_2)).close()
         wait_for("the reason", lambda: "a certificate has an unusual key" in self.primary.log(), timeout_s=10)
 
 
@@ -193,7 +193,7 @@ def finish_handshakes_at_once(port, context, count):
         time.sleep(AFTERMATH_S)
 
 
-class FloodTest(StrangerTest):
+class FloodTest(UnauthenticatedTest):
     patience = ()
 
     def setUp(self):
@@ -227,24 +227,24 @@ class FloodTest(StrangerTest):
             return self.assertLess(self.longest_wait(attack, arguments), WAIT_S_MAX)
 
     def test_calls_with_a_long_chain(self):
-        self.assert_harmless(send_from_many, self.primary.port, self.stranger("h2", 31), 24, GREETING + calls(GET, 100))
+        self.assert_harmless(send_from_many, self.primary.port, self.intruder("h2", 31), 24, GREETING + calls(GET, 100))
 
     def test_calls_of_many_connections(self):
         requests = GREETING + calls(HEALTH, 1000)
-        self.assert_harmless(send_from_many, self.primary.port, self.stranger("h2"), 400, requests)
+        self.assert_harmless(send_from_many, self.primary.port, self.intruder("h2"), 400, requests)
 
     def test_calls_that_are_reset_at_once(self):
         requests = b"".join(calls(GET, 1, first=i) + frame(RST_STREAM, 0, 2 * i + 1, bytes(4)) for i in range(1000))
-        self.assert_harmless(send_from_many, self.primary.port, self.stranger("h2"), 200, GREETING + requests)
+        self.assert_harmless(send_from_many, self.primary.port, self.intruder("h2"), 200, GREETING + requests)
 
     def test_calls_in_plain_text(self):
         self.assert_harmless(send_from_many, self.primary.port, None, 400, GREETING + calls(GET, 1000))
 
     def test_handshakes_with_grpc(self):
-        self.assert_harmless(finish_handshakes_at_once, self.primary.port, self.stranger("h2", 31), 400)
+        self.assert_harmless(finish_handshakes_at_once, self.primary.port, self.intruder("h2", 31), 400)
 
     def test_handshakes_with_redis(self):
-        self.assert_harmless(finish_handshakes_at_once, self.primary.redis_port, self.stranger("redis", 31), 400)
+        self.assert_harmless(finish_handshakes_at_once, self.primary.redis_port, self.intruder("redis", 31), 400)
 
     def test_wrong_passwords(self):
         self.assert_harmless(send_from_many, self.primary.redis_port, None, 300, encode("AUTH", "wrong") * 1000)
@@ -252,4 +252,4 @@ class FloodTest(StrangerTest):
     def test_http_requests(self):
         request = (f"POST {GET} HTTP/1.1\r\nhost: {LOOPBACK}\r\n"
                    "content-type: application/json\r\ncontent-length: 2\r\n\r\n{}")
-        self.assert_harmless(send_from_many, self.primary.port, self.stranger("http/1.1"), 200, request.encode() * 500)
+        self.assert_harmless(send_from_many, self.primary.port, self.intruder("http/1.1"), 200, request.encode() * 500)
