@@ -193,7 +193,8 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
   return written;
 }
 
-std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
+std::string NodeJson(const kv::ReplicatorView& replicator, uint64_t counter, kv::Cursor* data,
+                     uint64_t unix_ms) {
   Json node = {{"unixMs", unix_ms}, {"entries", Json::array()}, {"conflicts", Json::array()}};
   kv::RecordDecoder decoder(&replicator.data_state().dictionary);
   Versions versions;
@@ -220,11 +221,11 @@ std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cur
   status["state"] = kStates[static_cast<int>(replicator.readiness())];
   status["clockKind"] =
       replicator.options().clock == kv::ClockKind::kHybrid ? "CLOCK_KIND_HYBRID" : "CLOCK_KIND_LOGICAL";
-  status["stable"] = replicator.Stable();
+  status["stable"] = replicator.members().Stable();
   status["incarnationNumber"] = replicator.IsIncarnationDecided() ? replicator.me().incarnation_number() : 0;
   if (const auto refusal = replicator.WriteRefusal())
     status["writeRefusal"] = absl::StrCat("WRITE_REFUSAL_", ErrorReason(*refusal));
-  for (const auto& [origin, known] : replicator.LastWrites()) {
+  for (const auto& [origin, known] : replicator.data().LastWrites()) {
     status["versionVector"].push_back({{"origin", OriginJson(origin)}, {"counter", absl::StrCat(known)}});
   }
   for (const kv::Peer& peer : replicator.peers()) {

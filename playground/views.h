@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clients/diagram/event.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::playground {
 
@@ -24,7 +24,8 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
 // Returns a running node as JSON: {"status", "entries": [[key, entry]…], "conflicts"}, with the parts that
 // clients/console/state.js reads. `counter`: of its clock. `data`: a cursor over all of Space::kData.
 // unix_ms: the node's wall clock.
-std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cursor* data, uint64_t unix_ms);
+std::string NodeJson(const kv::ReplicatorView& replicator, uint64_t counter, kv::Cursor* data,
+                     uint64_t unix_ms);
 
 }  // namespace lamppost::playground
 

@@ -201,7 +201,7 @@ class RedisSessions {
 
   // Without an input, the driver would wait for its next tick.
   void RunGroup() {
-    node_.driver()->PostBetweenGroups([](const kv::Replicator&) {});
+    node_.driver()->PostBetweenGroups([](const kv::ReplicatorView&) {});
     groups_.Pass();
   }
 

@@ -28,7 +28,7 @@ class ReplicatorDriver {
   ReplicatorDriver(const kv::ReplicatorOptions& options, std::unique_ptr<kv::MemoryStorage> storage);
 
   const absl::Status& status() const { return status_; }
-  const kv::Replicator* replicator() const { return node_ == nullptr ? nullptr : &node_->replicator(); }
+  const kv::ReplicatorView* replicator() const { return node_ == nullptr ? nullptr : &node_->replicator(); }
   uint64_t counter() const { return node_->clock()->now(); }
   const kv::MemoryStorage* store() const { return storage_.get(); }
 

@@ -29,7 +29,7 @@ struct Before {
 };
 
 void CheckGrown(const Before& before, const ReplicatorDriver& driver) {
-  const kv::Replicator& replicator = *driver.replicator();
+  const kv::ReplicatorView& replicator = *driver.replicator();
   const kv::State& state = replicator.state();
   FUZZ_CHECK(before.state.version_vector.IsCoveredBy(state.version_vector), "the version vector decreased");
   FUZZ_CHECK(before.state.incarnation <= state.incarnation, "the incarnation decreased");
@@ -49,7 +49,7 @@ void CheckGrown(const Before& before, const ReplicatorDriver& driver) {
   }
 }
 
-void CheckUnchanged(const Before& before, const kv::Replicator& replicator, const kv::Output& output) {
+void CheckUnchanged(const Before& before, const kv::ReplicatorView& replicator, const kv::Output& output) {
   const kv::State& state = replicator.state();
   FUZZ_CHECK(before.state.version_vector == state.version_vector,
              "a rejected message changed the version vector");
@@ -89,7 +89,8 @@ void ReceiveAnswer(ReplicatorDriver* driver, kv::PeerIndex peer, absl::string_vi
   if (!answer.ok() || !driver->Observe(answer->clock.counter)) return;
   driver->Advance(0);
   const Before before(*driver);
-  const kv::Output output = driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(peer, *answer); });
+  const kv::Output output =
+      driver->Group([&](kv::RawNode* node) { node->exchange()->ReceiveAnswer(peer, *answer); });
   FUZZ_CHECK(before.state.hash == driver->replicator()->state().hash, "an answer changed the content hash");
   CheckTicks(before, *driver, output);
 }
@@ -116,13 +117,13 @@ void TakeStep(ReplicatorDriver* driver, Input* input) {
     case Step::kWrite:
       return Write(driver, input->Frame());
     case Step::kLinkUp:
-      driver->Group([=](kv::RawNode* node) { node->LinkUp(peer); });
+      driver->Group([=](kv::RawNode* node) { node->exchange()->LinkUp(peer); });
       return;
     case Step::kLinkDown:
-      driver->Group([=](kv::RawNode* node) { node->LinkDown(peer, "cut"); });
+      driver->Group([=](kv::RawNode* node) { node->exchange()->LinkDown(peer, "cut"); });
       return;
     case Step::kInboundDown:
-      driver->Group([=](kv::RawNode* node) { node->InboundDown(which); });
+      driver->Group([=](kv::RawNode* node) { node->exchange()->InboundDown(which); });
       return;
   }
 }

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "services/kv/core/replication/messages.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/core/store/record.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/replicator_driver.h"
@@ -25,11 +25,11 @@ kv::WriteBatch Everything(const kv::StoreReader& store) {
 
 kv::WriteBatch MakeSound() {
   ReplicatorDriver driver(ReplicatorDriver::WithPeers());
-  driver.Group([](kv::RawNode* node) { node->LinkUp(0); });
+  driver.Group([](kv::RawNode* node) { node->exchange()->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};
   answer.cluster = "c";
-  driver.Group([&](kv::RawNode* node) { node->ReceiveAnswer(0, answer); });
+  driver.Group([&](kv::RawNode* node) { node->exchange()->ReceiveAnswer(0, answer); });
   driver.Advance(5000);
   driver.Group([](kv::RawNode* node) {
     node->Propose({{1, {{"k", kv::action::Put{{kv::Value::Kind::kText, "v"}}}}, "first"}});

@@ -37,13 +37,13 @@ void DamageState(Input* input, kv::MemoryStorage* storage) {
 // Makes the replicator use its store: it starts, overwrites existing keys, sends a catch-up to an empty peer,
 // and receives a write from a peer.
 void Work(ReplicatorDriver* driver) {
-  driver->Group([](kv::RawNode* node) { node->LinkUp(0); });
+  driver->Group([](kv::RawNode* node) { node->exchange()->LinkUp(0); });
   kv::SyncAnswer answer;
   answer.clock = {1, {"A", uint64_t{1} << 32}};
   answer.cluster = "c";
   answer.boot_id = 1;
   answer.sequence = 1;
-  driver->Group([&](kv::RawNode* node) { node->ReceiveAnswer(0, answer); });
+  driver->Group([&](kv::RawNode* node) { node->exchange()->ReceiveAnswer(0, answer); });
   driver->Advance(5000);  // The replicator chooses its incarnation, with or without the other peer.
   driver->Group([](kv::RawNode* node) {
     node->Propose(

@@ -42,7 +42,7 @@ class Recorder {
 
   // Call it when a process starts on the store.
   void OnStarted(size_t node, const kv::StoreReader& store);
-  // Call it from Replicator::ObserveMerges. received: the node's version vector.
+  // Call it from RawNode::Host::on_merge. received: the node's version vector.
   void OnMerge(size_t node, const std::string& stored_key, const std::optional<Timestamp>& held,
                const kv::Version& version, const kv::VersionVector& received);
   // Returns one id for each key that the request has written.

@@ -191,7 +191,7 @@ bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const 
 
 void Facts::NoteGivenUp(NodeIndex node) {
   View& view = views_[node];
-  const kv::Replicator& replicator = this->node(node).replicator();
+  const kv::ReplicatorView& replicator = this->node(node).replicator();
   for (NodeIndex other = 0; other < size(); ++other) {
     if (!HasGivenUpNow(this->node(node), other)) continue;
     view.given_up_until[other] = std::max(view.given_up_until[other], replicator.version_vector().Max());
@@ -513,7 +513,7 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
                        const kv::VersionVector& version_vector) {
   Proposed proposed{proposal, version_vector, {}};
   // The writer also knows what its client's session covers, but only for nodes that the coordinator knows.
-  const kv::Replicator& replicator = this->node(node).replicator();
+  const kv::ReplicatorView& replicator = this->node(node).replicator();
   for (const auto& [origin, counter] : replicator.floors().Expand(proposal.session)) {
     if (version_vector.At(origin) >= counter) continue;
     proposed.unapplied_session.Raise(origin, counter);

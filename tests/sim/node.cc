@@ -11,6 +11,7 @@
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/testing/node_internals.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
@@ -210,7 +211,7 @@ void Node::Crash(Loss loss, Notice notice) {
 void Node::Stop() {
   if (!IsUp() || std::exchange(is_leaving_, true)) return;
   if (!plan_.IsPair() || !serving_) return StopServing();
-  ToFailover([this] { node_->Leave(); });
+  ToFailover([this] { node_->failover_inputs()->Stop(); });
   After(1000 * failover().options().stop_ms(), Thread::kLinks, [this] { StopServing(); });
 }
 
@@ -300,7 +301,7 @@ void Node::Observe(uint64_t counter, std::function<void()> on_done, std::functio
       return on_refused();
     case LamportClock::Observed::kNeedsReservation:
       Enqueue([=, this] {
-        node_->ReserveClock(counter);
+        node_->control()->ReserveClock(counter);
         after_reservation_.push_back([=, this] { Observe(counter, on_done, on_refused); });
       });
   }
@@ -338,18 +339,20 @@ void Node::Take(const Packet& packet) {
     if (links_[*peer].state != PeerLink::State::kUp || links_[*peer].link != packet.link) return;
     const auto& answer = std::get<kv::SyncAnswer>(packet.body);
     if (answer.refusal == kv::Refusal::kNone) env_.observer->OnAnswerTaken(index_, packet.from);
-    node_->ReceiveAnswer(*peer, answer);
+    node_->exchange()->ReceiveAnswer(*peer, answer);
   });
 }
 
 void Node::OnFrame(uint64_t frame) {
-  WhenRunning(Thread::kLinks, [this, frame] { Enqueue([this, frame] { node_->NoteFrame(frame); }); });
+  WhenRunning(Thread::kLinks,
+              [this, frame] { Enqueue([this, frame] { node_->exchange()->NoteFrame(frame); }); });
 }
 
 void Node::OnReceipt(NodeIndex from, uint64_t frame) {
   WhenRunning(Thread::kLinks, [=, this] {
     Enqueue([=, this] {
-      if (const std::optional<kv::PeerIndex> peer = PeerOf(from)) node_->ReceiveReceipt(*peer, frame);
+      if (const std::optional<kv::PeerIndex> peer = PeerOf(from))
+        node_->exchange()->ReceiveReceipt(*peer, frame);
     });
   });
 }
@@ -414,7 +417,7 @@ void Node::Propose(Request request) {
     // RawNode has no input for such a write, because only the replicator itself makes them.
     const kv::Route& route = port_ ? failover().route() : route_;
     if (cannot_wait && route.kind == kv::Route::Kind::kExecute && route.version == write.route_version)
-      return const_cast<kv::Replicator*>(replicator_)->Propose(std::move(proposal));
+      return kv::testing::NodeInternals::ReplicatorOf(node_.get())->Propose(std::move(proposal));
     node_->Propose(std::move(write));
   };
   if (!request.transaction || plan_.share_ms == 0) return Enqueue(std::move(input), /*is_write=*/true);
@@ -566,7 +569,7 @@ void Node::OnConnected(NodeIndex to, kv::LinkId id) {
   WhenRunning(Thread::kLinks, [this, peer, id] {
     Enqueue([this, peer, id] {
       links_[peer].announced = id;
-      node_->LinkUp(peer);
+      node_->exchange()->LinkUp(peer);
     });
   });
 }
@@ -580,8 +583,9 @@ void Node::OnNotConnected(NodeIndex to) {
   link.next_attempt_ms =
       env_.scheduler->now_ms() + link.backoff_ms / 2 + random_.Below(link.backoff_ms / 2 + 1);
   if (!port_) return;
-  WhenRunning(Thread::kLinks,
-              [=, this] { Enqueue([=, this] { node_->LinkDown(*peer, "there is no connection"); }); });
+  WhenRunning(Thread::kLinks, [=, this] {
+    Enqueue([=, this] { node_->exchange()->LinkDown(*peer, "there is no connection"); });
+  });
 }
 
 void Node::OnLinkDown(NodeIndex to, kv::LinkId id) {
@@ -594,12 +598,13 @@ void Node::OnLinkDown(NodeIndex to, kv::LinkId id) {
     if (link.link != id || link.state != PeerLink::State::kUp) return;
     link.state = PeerLink::State::kNone;
     link.next_attempt_ms = env_.scheduler->now_ms() + kBackoffMinMs / 2;
-    Enqueue([this, peer] { node_->LinkDown(peer, "the connection is lost"); });
+    Enqueue([this, peer] { node_->exchange()->LinkDown(peer, "the connection is lost"); });
   });
 }
 
 void Node::OnInboundDown(kv::LinkId link) {
-  WhenRunning(Thread::kLinks, [this, link] { Enqueue([this, link] { node_->InboundDown(link); }); });
+  WhenRunning(Thread::kLinks,
+              [this, link] { Enqueue([this, link] { node_->exchange()->InboundDown(link); }); });
 }
 
 }  // namespace lamppost::sim

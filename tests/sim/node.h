@@ -181,7 +181,7 @@ class Node : public Endpoint {
   void OnReceipt(NodeIndex from, uint64_t frame) override;
 
   NodeIndex index() const { return index_; }
-  const kv::Replicator& replicator() const { return *replicator_; }
+  const kv::ReplicatorView& replicator() const { return *replicator_; }
   uint64_t counter() const { return node_->clock()->now(); }
   uint64_t counter_limit() const { return node_->clock()->limit(); }
   // The data that sessions and watches see: that of the latest released group, which at a pair is also
@@ -304,8 +304,8 @@ class Node : public Endpoint {
 
   // The state of the process.
   std::unique_ptr<kv::RawNode> node_;
-  const kv::Replicator* replicator_ = nullptr;  // Its view.
-  std::vector<uint64_t> ended_fsyncs_;          // Not reported to the pipeline yet.
+  const kv::ReplicatorView* replicator_ = nullptr;  // Its view.
+  std::vector<uint64_t> ended_fsyncs_;              // Not reported to the pipeline yet.
   bool is_fsync_failing_ = false;
   std::deque<UnreleasedGroup> unreleased_;
   std::optional<View> view_;

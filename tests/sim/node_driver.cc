@@ -60,7 +60,7 @@ void Node::RunGroup() {
   if (serving_ && stopping_ && inputs_.empty()) {
     if (!unreleased_.empty()) return;  // Their replies still need counters.
     if (replicator_->held_replies().empty()) return End();
-    node_->EndReplicaWaits();
+    node_->control()->EndReplicaWaits();
   }
   ReportFreeSpace();
   group_began_us_ = env_.scheduler->now_us();
@@ -148,8 +148,9 @@ void Node::FinishGroup() {
   unreleased_.push_back({node_->pipeline().awaited(), std::nullopt, replicator_->readiness()});
   if (!output.batch.empty()) {
     if (Trapped(Step::kBeforeSync)) return;
-    unreleased_.back().view = View{disk_->undamaged().Snapshot(), replicator_->version_vector(),
-                                   replicator_->LastWrites(), replicator_->data_state().key_gc_watermark};
+    unreleased_.back().view =
+        View{disk_->undamaged().Snapshot(), replicator_->version_vector(), replicator_->data().LastWrites(),
+             replicator_->data_state().key_gc_watermark};
   }
   WhenRunning(Thread::kDriver, [this] { AdvancePipeline(); });
 }

@@ -27,12 +27,12 @@ void Node::FeedFailover() {
 }
 
 void Node::HandOver() {
-  ToFailover([this] { node_->HandOver(NodeId(peer()->index())).IgnoreError(); });
+  ToFailover([this] { node_->failover_inputs()->HandOver(NodeId(peer()->index())).IgnoreError(); });
 }
 
 void Node::Force(std::function<bool()> is_wanted, Action on_forced) {
   ToFailover([=, this] {
-    if (!is_wanted() || !node_->Force().ok()) return;
+    if (!is_wanted() || !node_->failover_inputs()->Force().ok()) return;
     env_.observer->OnNote(absl::StrCat("the operator forces ", NodeId(index_)));
     ++env_.tally->other["forced nodes"];
     env_.observer->OnForced(index_);
@@ -96,7 +96,7 @@ void Node::KeepAliveDuringGroup() {
 // The writes of a run are too small for a long undo. So the node gets no room for a while, and runs its
 // groups without progress.
 bool Node::IsUndoStalled() {
-  if (plan_.undo_stalls == 0 || !replicator_->IsUndoing()) return false;
+  if (plan_.undo_stalls == 0 || !replicator_->data().IsUndoing()) return false;
   if (!undo_resumes_ms_) {
     ++env_.tally->other["undos that outlast the wait"];
     undo_resumes_ms_ = env_.scheduler->now_ms() + plan_.wait_ms + plan_.timeout_max_ms;
@@ -106,10 +106,10 @@ bool Node::IsUndoStalled() {
 
 // An undo is too short for the planned faults to hit it often. The process returns at once.
 void Node::ConsiderInterruptingUndo() {
-  if (!replicator_->IsUndoing() || undo_crashes_ >= plan_.undo_crashes || !random_.Percent(20)) return;
+  if (!replicator_->data().IsUndoing() || undo_crashes_ >= plan_.undo_crashes || !random_.Percent(20)) return;
   ++undo_crashes_;
   After(random_.Below(500), Thread::kLinks, [this] {
-    if (is_leaving_ || !replicator_->IsUndoing()) return;
+    if (is_leaving_ || !replicator_->data().IsUndoing()) return;
     ++env_.tally->other["crashes during an undo"];
     Crash(plan_.durability == kv::Durability::kSync ? Loss::kPower : Loss::kProcess, Notice::kSoon);
     Start().IgnoreError();
@@ -168,7 +168,7 @@ void Node::SendHeartbeat(std::optional<kv::OutgoingHeartbeat> outgoing) {
                      [to = peer(), heartbeat = std::move(outgoing->heartbeat)] {
                        if (!to->IsServing() || to->stopping_) return;
                        to->echoed_ms_ = heartbeat.heard.sent_ms;
-                       to->ToFailover([to, heartbeat] { to->node_->ReceiveHeartbeat(heartbeat); });
+                       to->ToFailover([to, heartbeat] { to->node_->failover_inputs()->Receive(heartbeat); });
                      });
 }
 
@@ -176,7 +176,7 @@ void Node::CallWitness(const kv::WitnessCall& call) {
   env_.witness->Call(index_, state().witness.url, call,
                      [this, process = process_](const kv::WitnessAnswer& answer) {
                        if (process == process_)
-                         ToFailover([this, answer] { node_->ReceiveWitnessAnswer(answer); });
+                         ToFailover([this, answer] { node_->failover_inputs()->Receive(answer); });
                      });
 }
 

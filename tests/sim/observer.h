@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "tests/history/history.h"
 #include "tests/sim/wire.h"
 

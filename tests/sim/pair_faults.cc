@@ -321,7 +321,7 @@ void KillPrimaryBy(const Scene& scene, uint64_t limit_ms) {
     Node* const primary = scene.pair->SafePrimary();
     if (primary == nullptr) return;
     if (scene.world->scheduler()->now_ms() < limit_ms &&
-        primary->peer()->replicator().HasWholeEvents(primary->replicator().me()))
+        primary->peer()->replicator().data().HasWholeEvents(primary->replicator().me()))
       return KillPrimaryBy(scene, limit_ms);
     scene.network->Gone(primary->index(), Notice::kNow);
     Strike kill = scene.strike;

@@ -44,7 +44,8 @@ void Port::Update() {
     if (route.kind != RouteKind::kDrain || std::ranges::any_of(calls_, has_begun) ||
         std::exchange(drained_version_, route.version) == route.version)
       return;
-    node_->ToFailover([node = node_, version = route.version] { node->node_->Drained(version); });
+    node_->ToFailover(
+        [node = node_, version = route.version] { node->node_->failover_inputs()->Drained(version); });
   });
 }
 

@@ -73,7 +73,7 @@ class World::Bookkeeper : public Observer {
                              : undone->changes.size() >= kLargeSize ? "undone large writes"
                                                                     : "other undone writes"];
     }
-    const kv::Replicator& replicator = world_->nodes_[node]->replicator();
+    const kv::ReplicatorView& replicator = world_->nodes_[node]->replicator();
     if (replicator.members().HasGivenUpAny())
       world_->tally_.other["versions dropped without a member"] += world_->facts_.removed().size();
     if (replicator.data_state().recounts > 0) ++world_->tally_.other["commits during a recount"];
@@ -480,7 +480,7 @@ std::string World::DescribeUnsettled() const {
       absl::StrAppend(&what, "\n  ", NodeId(i), " is down");
       continue;
     }
-    const kv::Replicator& replicator = nodes_[i]->replicator();
+    const kv::ReplicatorView& replicator = nodes_[i]->replicator();
     absl::StrAppend(&what, "\n  ", ToString(replicator.me()), " version vector {",
                     ToString(replicator.version_vector()), "} hash ",
                     kv::ToHex(replicator.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),

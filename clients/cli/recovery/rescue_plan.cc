@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/undo_log.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
@@ -61,12 +62,13 @@ void RescuePlan::AddStored(const kv::ReadableEntry& entry) {
   if (version && IsLacked(*version)) chosen_.emplace(key, *std::move(version));
 }
 
-// Suppose that the node has confirmed a write, and has then been restored from a backup. That write is
-// acknowledged, although the undo log may still have it. So this follows Failover::MustUndo.
+// A damaged store may not show its epoch. So the node counts as the confirming incarnation if it is the
+// newest that the store knows, and a new store of the writer's own node always does.
 bool RescuePlan::KeepsUnconfirmed() const {
   const uint64_t known = store_->state().version_vector.NewestIncarnation(node_.origin.node_id);
   const bool is_other_node = node_.origin.node_id != store_->Owner().node_id;
-  return is_other_node && known != node_.origin.incarnation && !node_.serves_with_witness;
+  return !kv::IsUndoSafe({.has_witness = node_.serves_with_witness,
+                          .has_confirmed = !is_other_node || known == node_.origin.incarnation});
 }
 
 // Returns the version that the key would have after an undo. The state proves a write unconfirmed even if the

@@ -60,7 +60,7 @@ class Stopwatch {
 }  // namespace
 
 size_t PeerCounts::Members() const {
-  return replicator_.member_count();
+  return replicator_.members().count();
 }
 
 size_t PeerCounts::Answering() const {
@@ -70,7 +70,7 @@ size_t PeerCounts::Answering() const {
 }
 
 VersionVector PeerCounts::LastWrites() const {
-  return replicator_.LastWrites();
+  return replicator_.data().LastWrites();
 }
 
 // A report from before the present link may come from a process with another disk.
@@ -233,7 +233,9 @@ void Driver::ReportIfDrained() {
   if (route.kind != Route::Kind::kDrain || !is_port_drained || answers_.size() > 0 ||
       std::exchange(drained_version_, route.version) == route.version)
     return;
-  PostToFailover([version = route.version](RawNode* node) { node->Drained(version); }).IgnoreError();
+  PostToFailover([version = route.version](RawNode* node) {
+    node->failover_inputs()->Drained(version);
+  }).IgnoreError();
 }
 
 void Driver::Post(Task task) {
@@ -355,7 +357,7 @@ void Driver::ReserveCounters() {
   if (waiting.empty() || failed_) return;
   uint64_t greatest = 0;
   for (const auto& reservation : waiting) greatest = std::max(greatest, reservation->counter());
-  node_->ReserveClock(greatest);
+  node_->control()->ReserveClock(greatest);
   reserving_ = std::move(waiting);
 }
 
@@ -439,7 +441,7 @@ void Driver::Run() {
 void Driver::Finish() {
   if (failed_) return;
   node_->Begin(read_clock_.BeginGroup());
-  node_->EndReplicaWaits();
+  node_->control()->EndReplicaWaits();
   Output* const output = node_->Stage();
   output->urgency = Urgency::kMustBeStable;
   if (absl::Status status = Commit(*output); !status.ok()) return Fail(status);
@@ -460,7 +462,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   bool has_polled = std::exchange(is_quiet_, false);
   if (!failed_) {
     if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) CheckDisk();
-    node_->SetKeyEvents(reports_key_events_);
+    node_->control()->SetKeyEvents(reports_key_events_);
     data_.BeginGroup();
     node_->Begin(read_clock_.BeginGroup());
     // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
@@ -500,7 +502,7 @@ void Driver::Prefetch(absl::Span<const Input> inputs) {
     if (write->proposal.operations.size() == 1) keys.push_back(write->proposal.operations[0].key);
     if (!write->key.empty()) keys.push_back(write->key);
   }
-  node_->Prefetch(keys);
+  node_->control()->Prefetch(keys);
 }
 
 void Driver::Poll(uint64_t now_ms) {

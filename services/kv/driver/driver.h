@@ -57,7 +57,7 @@ namespace lamppost::kv {
 // Only declared, so that a change of replication does not recompile the Redis port.
 class Outbox;
 class RawNode;
-class Replicator;
+class ReplicatorView;
 struct Output;
 
 // The version of the route in which a gRPC call on keys runs at a pair. Unset in a cluster.
@@ -76,7 +76,7 @@ class WriteWaiter {
 // Counts members as of the latest commit. Driver's thread only.
 class PeerCounts {
  public:
-  explicit PeerCounts(const Replicator* replicator) : replicator_(*replicator) {}
+  explicit PeerCounts(const ReplicatorView* replicator) : replicator_(*replicator) {}
 
   size_t Members() const;  // Including this node.
   size_t Answering() const;
@@ -87,7 +87,7 @@ class PeerCounts {
   size_t Holding(const VersionVector& writes) const;
 
  private:
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
 };
 
 struct DriverOptions {
@@ -144,7 +144,7 @@ struct DriverMeter {
 class Driver {
  public:
   using Task = std::function<void(RawNode*)>;
-  using Query = std::function<void(const Replicator&)>;
+  using Query = std::function<void(const ReplicatorView&)>;
   // The arguments of Propose.
   struct QueuedWrite {
     Proposal proposal;
@@ -164,7 +164,7 @@ class Driver {
   Driver& operator=(const Driver&) = delete;
 
   // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
-  // for Replicator::StartDelayMs first.
+  // for ReplicatorView::StartDelayMs first.
   absl::Status Start();
   // Processes the queue, stops the thread and fsyncs. Call it when no other thread uses the replicator's
   // clock. Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
@@ -327,7 +327,7 @@ class Driver {
 
   const DriverOptions options_;
   RawNode* const node_;
-  const Replicator* const replicator_;
+  const ReplicatorView* const replicator_;
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedData data_;

@@ -192,8 +192,8 @@ class DriverTest : public ::testing::Test {
     answer.birth = kB.incarnation;
     answer.version_vector = {{kB, 1}};
     driver_->Post([answer](RawNode* node) {
-      node->LinkUp(0);
-      node->ReceiveAnswer(0, answer);
+      node->exchange()->LinkUp(0);
+      node->exchange()->ReceiveAnswer(0, answer);
     });
     storage_.snapshot_reads()->AwaitBlockedCall();
   }
@@ -362,7 +362,7 @@ TEST_F(DriverTest, StoreMatchesTheReplicatorStateBetweenCommitGroups) {
   absl::Notification last;
   for (size_t i = 0; i < waiters.size(); ++i) {
     driver_->Propose(Put("k"), 1, &waiters[i]);
-    driver_->PostBetweenGroups([&, i](const Replicator& replicator) {
+    driver_->PostBetweenGroups([&, i](const ReplicatorView& replicator) {
       const auto stored = storage_.Get(Space::kMeta, kStateKey);
       const uint64_t max_write = DecodeState(**stored)->max_write;
       seen.emplace_back(replicator.state().max_write, max_write);
@@ -430,7 +430,7 @@ TEST_F(DriverTest, DestroysATaskPostedAfterStop) {
   Start();
   driver_->Stop();
   auto turn = std::make_shared<int>(0);
-  driver_->PostBetweenGroups([turn](const Replicator&) {});
+  driver_->PostBetweenGroups([turn](const ReplicatorView&) {});
   EXPECT_EQ(turn.use_count(), 1);
 }
 
@@ -486,7 +486,7 @@ TEST_F(DriverTest, MakesWritesDurableByPeriodicFsyncs) {
   for (const absl::Time deadline = absl::Now() + absl::Seconds(20); !is_durable && absl::Now() < deadline;) {
     absl::Notification checked;
     driver_->Post([&](RawNode* node) {
-      is_durable = node->replicator().durable_version_vector().Covers(version);
+      is_durable = node->replicator().data().durable().Covers(version);
       checked.Notify();
     });
     checked.WaitForNotification();

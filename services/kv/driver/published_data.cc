@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/synchronization/mutex.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -67,7 +67,8 @@ class PublishedData::SharedSnapshot : public Store {
   Pointer snapshot_ ABSL_GUARDED_BY(mutex_);
 };
 
-PublishedData::PublishedData(const Replicator* replicator, const Store* committed, bool needs_confirmation)
+PublishedData::PublishedData(const ReplicatorView* replicator, const Store* committed,
+                             bool needs_confirmation)
     : replicator_(*replicator),
       committed_(*committed),
       needs_confirmation_(needs_confirmation),
@@ -86,7 +87,7 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
   latest_readiness_ = readiness;
   if (state != NodeState::kServing) state_ = state;
   uint64_t next_expiry_unix_ms = output.next_expiry_unix_ms;
-  VersionVector last_writes = replicator_.LastWrites();
+  VersionVector last_writes = replicator_.data().LastWrites();
   const uint64_t own_counter = last_writes.At(replicator_.me());
   if (!waiting_.empty() && waiting_.back().awaited == awaited &&
       (!needs_confirmation_ || waiting_.back().own_counter == own_counter)) {

@@ -27,13 +27,13 @@
 
 namespace lamppost::kv {
 
-class Replicator;
+class ReplicatorView;
 struct Output;
 
 class PublishedData {
  public:
   // Both pointers must outlive this object. needs_confirmation: the node belongs to a pair.
-  PublishedData(const Replicator* replicator, const Store* committed, bool needs_confirmation);
+  PublishedData(const ReplicatorView* replicator, const Store* committed, bool needs_confirmation);
   ~PublishedData();
 
   const Store* store() const;
@@ -71,7 +71,7 @@ class PublishedData {
 
   void ShowVectors(const View& view);
 
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const Store& committed_;
   const bool needs_confirmation_;
   const std::unique_ptr<SharedSnapshot> store_;

@@ -28,15 +28,15 @@ class PublishedVersionVectors {
     // The store holds all writes that this vector covers.
     std::shared_ptr<const VersionVector> committed = std::make_shared<const VersionVector>();
     uint64_t number = 0;  // Counts the published committed vectors.
-    // Replicator::LastWrites as committed. Sessions use this vector.
+    // DataSet::LastWrites as committed. Sessions use this vector.
     std::shared_ptr<const VersionVector> last_writes = std::make_shared<const VersionVector>();
-    // Replicator::floors. Includes all floor records that `last_writes` covers.
+    // ReplicatorView::floors. Includes all floor records that `last_writes` covers.
     std::shared_ptr<const SessionFloors> floors = std::make_shared<const SessionFloors>();
     // Dictionary::origins. The store may already have newer ones.
     std::shared_ptr<const std::vector<Origin>> origins = std::make_shared<const std::vector<Origin>>();
     // State::key_gc_watermark. Tombstones of keys up to it may be missing in the store.
     std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
-    // A recent result of Replicator::ClusterWriteBound; null if unknown.
+    // A recent result of ReplicatorView::ClusterWriteBound; null if unknown.
     std::shared_ptr<const VersionVector> cluster_write_bound;
   };
   // Do not keep it for long, because the store cannot free the data of the snapshot meanwhile.

@@ -80,7 +80,7 @@ v1::NodeState ToProto(NodeState state) {
   return v1::NODE_STATE_UNSPECIFIED;
 }
 
-// The enum has a value for the reason of each error that Replicator::WriteRefusal returns.
+// The enum has a value for the reason of each error that ReplicatorView::WriteRefusal returns.
 v1::WriteRefusal WriteRefusalOf(const absl::Status& error) {
   v1::WriteRefusal refusal = v1::WRITE_REFUSAL_UNSPECIFIED;
   v1::WriteRefusal_Parse(absl::StrCat("WRITE_REFUSAL_", ErrorReason(error)), &refusal);
@@ -93,13 +93,13 @@ uint64_t StoreBytes(const RocksDbStorage& storage) {
 }
 
 // A snapshot is not compressed, and has no replaced versions. So the size of the store says little about it.
-uint64_t EstimateSnapshotBytes(const Replicator& replicator) {
+uint64_t EstimateSnapshotBytes(const ReplicatorView& replicator) {
   return replicator.evictor().live_bytes() + replicator.data_state().tombstones * LiveBytesOf(0, 0) +
          replicator.ledger().bytes();
 }
 
 // Returns how far the peer is behind this node, in counters.
-uint64_t LagOf(const Peer& peer, const Replicator& replicator) {
+uint64_t LagOf(const Peer& peer, const ReplicatorView& replicator) {
   uint64_t lag = 0;
   for (const auto& [origin, counter] : replicator.version_vector()) {
     const uint64_t theirs = peer.report().version_vector.At(origin);
@@ -108,7 +108,7 @@ uint64_t LagOf(const Peer& peer, const Replicator& replicator) {
   return lag;
 }
 
-void FillPeer(const Replicator& replicator, const Peer& peer, uint64_t now_ms, v1::PeerStatus* status) {
+void FillPeer(const ReplicatorView& replicator, const Peer& peer, uint64_t now_ms, v1::PeerStatus* status) {
   const bool is_silent = peer.link().state() == LinkState::kLive && !replicator.members().IsAnswering(peer);
   status->set_node_id(peer.node_id());
   status->set_address(peer.address());
@@ -159,7 +159,7 @@ void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {
   pair->mutable_loss()->set_node_to_force(status.loss->node_to_force);
 }
 
-void FillRedis(const Replicator& replicator, v1::RedisStatus* redis) {
+void FillRedis(const ReplicatorView& replicator, v1::RedisStatus* redis) {
   redis->set_maxmemory_bytes(replicator.options().eviction.live_bytes_max);
   redis->set_maxmemory_policy(NameOf(replicator.options().eviction.policy));
   redis->set_maxmemory_reached(replicator.evictor().IsFull());
@@ -167,7 +167,7 @@ void FillRedis(const Replicator& replicator, v1::RedisStatus* redis) {
 
 }  // namespace
 
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& replicator,
+void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response) {
   const Origin self = replicator.me();
   response->set_node_id(self.node_id);
@@ -181,7 +181,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& repli
   response->set_tombstones(replicator.data_state().tombstones);
   response->set_content_hash(ToHex(replicator.data_state().hash.Total()));
   response->set_recounting(replicator.data_state().recounts > 0);
-  response->set_stable(replicator.Stable());
+  response->set_stable(replicator.members().Stable());
   const std::vector<Peer>& peers = replicator.peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     if (peers[i].is_retired()) continue;
@@ -300,7 +300,7 @@ ReplicatorOptions MakeReplicatorOptions(const Settings& settings, const RocksDbS
 
 // Checks --peers without the addresses of removed members. A store that replaces a damaged one does not know
 // yet which members are gone.
-absl::Status CheckPeersOfStore(const Settings& settings, const Replicator& replicator) {
+absl::Status CheckPeersOfStore(const Settings& settings, const ReplicatorView& replicator) {
   if (replicator.options().replaces_store) return absl::OkStatus();
   const std::vector<Peer>& peers = replicator.peers();
   std::vector<Address> listed = settings.peers;
@@ -548,7 +548,7 @@ absl::Status Node::Serve() {
   }
   options.on_drain = [this] {
     node_context_->sessions()->Drain();
-    driver_->Post([](RawNode* node) { node->EndReplicaWaits(); });
+    driver_->Post([](RawNode* node) { node->control()->EndReplicaWaits(); });
     kv_service_->Drain();
     if (Proxy* const proxy = node_context_->proxy()) proxy->Drain();
     replication_service_->Drain();
@@ -584,7 +584,8 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   if (tls_ != nullptr) options.gate = tls_->gate();
   options.authorities_file = settings_.tls.authorities;
   options.on_answer = [this](const WitnessAnswer& answer) {
-    driver_->PostToFailover([answer](RawNode* node) { node->ReceiveWitnessAnswer(answer); }).IgnoreError();
+    driver_->PostToFailover([answer](RawNode* node) { node->failover_inputs()->Receive(answer); })
+        .IgnoreError();
   };
   predecessors_ = std::make_unique<Predecessors>(settings_.data_directory, options,
                                                  WitnessCaller{settings_.cluster, settings_.node_id, {}});
@@ -682,7 +683,8 @@ void Node::Drain() {
 
 void Node::StopFailover() {
   constexpr uint64_t kLastHeartbeatMs = 500;
-  if (!is_running_ || !driver_->PostToFailover([](RawNode* node) { node->Leave(); }).ok()) return;
+  if (!is_running_ || !driver_->PostToFailover([](RawNode* node) { node->failover_inputs()->Stop(); }).ok())
+    return;
   Await(settings_.failover->stop_ms(), [this] {
     const auto may_catch_up = [this](const Peer& peer) {
       return replicator_->members().IsAnswering(peer) && !peer.needs_unreadable_data();
@@ -697,7 +699,7 @@ void Node::StopFailover() {
 // gRPC clients may still write, so the node waits only for the writes up to now.
 void Node::DeliverOwnWrites() {
   Await(settings_.drain_ms, [this, writes = std::make_shared<std::optional<VersionVector>>()] {
-    if (!*writes) *writes = replicator_->LastWrites();
+    if (!*writes) *writes = replicator_->data().LastWrites();
     const auto awaits = [&](const Peer& peer) {
       const auto lacks = [&](const VersionVector::Entry& entry) {
         return entry.first.node_id == settings_.node_id &&
@@ -833,7 +835,7 @@ void Node::PollDamage(uint64_t now_ms) {
   }
   const auto any_peer = [this](auto holds) { return std::ranges::any_of(replicator_->peers(), holds); };
   if (!is_handing_over_) return;
-  raw_node_->RefuseWritesForGood(ShuttingDown());
+  raw_node_->control()->RefuseWritesForGood(ShuttingDown());
   if (!hand_over_ms_) hand_over_ms_ = now_ms;
   const auto has_all = [this](const Peer& peer) {
     return replicator_->version_vector().IsCoveredBy(peer.report().version_vector);
@@ -849,7 +851,7 @@ void Node::UpdateDelivery() {
   Delivery delivery;
   delivery.owed = OwedWrites::Of(settings_.node_id, replicator_->local_state(), replicator_->data_state(),
                                  settings_.failover.has_value());
-  delivery.last_writes = replicator_->LastWrites();
+  delivery.last_writes = replicator_->data().LastWrites();
   delivery.is_decided = replicator_->IsIncarnationDecided();
   for (const Peer& peer : replicator_->peers()) {
     if (!replicator_->members().IsAnswering(peer)) continue;
@@ -892,7 +894,7 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
 // A node is quiet if no client is active and all members have the same data on stable storage.
 bool Node::IsQuiet(uint64_t ms) const {
   const bool is_settled = driver_->state() == NodeState::kServing && replicator_->Converged() &&
-                          replicator_->Stable() >= replicator_->data_state().max_write;
+                          replicator_->members().Stable() >= replicator_->data_state().max_write;
   const bool has_events = had_events_ || raw_node_->clock()->now() != polled_counter_;
   if (!is_settled || has_events || !replicator_->held_replies().empty() || traces_->HasCallers())
     return false;
@@ -927,7 +929,7 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
       MissingBackupBytes(settings_.backup_directory, snapshot_bytes_, directory, room_bytes));
 }
 
-std::function<void(const Replicator&, v1::StatusResponse*)> Node::PrepareStatus(
+std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
   v1::StatusResponse of_disk;
   FillDiskAndBackup(&of_disk);
@@ -936,7 +938,7 @@ std::function<void(const Replicator&, v1::StatusResponse*)> Node::PrepareStatus(
   if (settings_.is_witness && secrets.size() > 1) witnessed = WitnessedClusterIds(*storage_);
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
           store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
-          with_activity = request.with_activity()](const Replicator&, v1::StatusResponse* response) {
+          with_activity = request.with_activity()](const ReplicatorView&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));

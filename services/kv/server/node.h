@@ -60,7 +60,7 @@ struct NodeFacts {
 
 // Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
 // replicator.peers() in order; the last ones may be missing.
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& replicator,
+void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
 
 // Provided by the owner of the node. The functions are called on any thread and must not call back.
@@ -76,7 +76,7 @@ struct NodeEnvironment {
 struct Delivery {
   OwedWrites owed;
   VersionVector last_writes;  // As in Replicator.
-  bool is_decided = false;    // As Replicator::IsIncarnationDecided.
+  bool is_decided = false;    // As ReplicatorView::IsIncarnationDecided.
   bool reaches_peer = false;
   bool has_stuck_peer = false;      // A peer accepts this node's Syncs, but needs data that it cannot read.
   bool has_receiving_peer = false;  // A peer accepts them, and is not stuck.
@@ -141,7 +141,7 @@ class Node : private Outbox {
   void Await(uint64_t timeout_ms, std::function<bool()> holds);
   NodeState Health() const;
   // See KvServiceImpl::StatusFn.
-  std::function<void(const Replicator&, v1::StatusResponse*)> PrepareStatus(
+  std::function<void(const ReplicatorView&, v1::StatusResponse*)> PrepareStatus(
       const v1::StatusRequest& request) const;
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
@@ -171,9 +171,9 @@ class Node : private Outbox {
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<RawNode> raw_node_;
-  const Replicator* replicator_ = nullptr;  // These two are views of raw_node_.
-  const Failover* failover_ = nullptr;      // Null unless Settings::failover is set.
-  std::unique_ptr<FaultyOutbox> faults_;    // Null unless faults are enabled.
+  const ReplicatorView* replicator_ = nullptr;  // These two are views of raw_node_.
+  const Failover* failover_ = nullptr;          // Null unless Settings::failover is set.
+  std::unique_ptr<FaultyOutbox> faults_;        // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> kv_service_;

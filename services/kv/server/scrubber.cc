@@ -10,7 +10,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/full_sync.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 namespace {
@@ -107,7 +107,7 @@ absl::Status Scrubber::RunPass() {
 
 absl::Status Scrubber::CheckContent() {
   auto pending = std::make_shared<PendingSnapshot>();
-  driver_->PostBetweenGroups([this, pending](const Replicator& replicator) {
+  driver_->PostBetweenGroups([this, pending](const ReplicatorView& replicator) {
     absl::MutexLock lock(&pending->mutex);
     if (pending->given_up) return;
     pending->snapshot = storage_->Snapshot();

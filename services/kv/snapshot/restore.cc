@@ -316,9 +316,7 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
   }
   if (const std::optional<Hash128> part = ContentHash::PartOf(key, version)) found_.hash.Add(key, *part);
   if (version.value && IsClientKey(key)) ++found_.keys;
-  if (IsClientKey(key) && key != kScriptsKey && key != kReceiptsKey &&
-      version.IsVisible(header_->created_unix_ms))
-    ++visible_keys_;
+  if (IsClientKey(key) && key != kScriptsKey && version.IsVisible(header_->created_unix_ms)) ++visible_keys_;
   if (!version.value && !IsSystemKey(key)) ++found_.tombstones;
   return CheckCounter(version, header_->state);
 }

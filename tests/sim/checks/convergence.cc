@@ -35,8 +35,8 @@ void ContentsAreEqual::OnEnd() {
 void ContentsAreEqual::OnNotSettled(const std::string&) {
   for (NodeIndex node = 1; node < facts().size(); ++node) {
     if (!facts().node(0).IsUp() || !facts().node(node).IsUp()) continue;
-    const kv::Replicator& a = facts().node(0).replicator();
-    const kv::Replicator& b = facts().node(node).replicator();
+    const kv::ReplicatorView& a = facts().node(0).replicator();
+    const kv::ReplicatorView& b = facts().node(node).replicator();
     if (!Agree(a.version_vector(), b.version_vector()) || a.state().hash.Total() == b.state().hash.Total())
       continue;
     Violated(

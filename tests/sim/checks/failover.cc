@@ -157,7 +157,7 @@ void UnconfirmedWritesStay::CheckRemoval(NodeIndex node, const std::string& key,
   const Write& write = *facts().Find(version);
   if (write.coordinator != node || write.internal || write.acknowledged || write.undone ||
       !host.state().epoch.Includes(host.replicator().me()) || host.state().epoch.in_sync.size() < 2 ||
-      (host.state().role != kv::Role::kPrimary && !host.replicator().HasUnconfirmed()))
+      (host.state().role != kv::Role::kPrimary && !host.replicator().data().HasUnconfirmed()))
     return;
   Compared();
   if (host.peer()->committed_writes().Covers(version)) return;

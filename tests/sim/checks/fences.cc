@@ -13,7 +13,7 @@ void OtherIncarnationsAreFenced::OnStopped(NodeIndex node, Loss, size_t) {
 void OtherIncarnationsAreFenced::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
   if (packet.IsAnswer()) return;
   const auto& message = std::get<kv::SyncMessage>(packet.body);
-  const kv::Replicator& replicator = facts().node(node).replicator();
+  const kv::ReplicatorView& replicator = facts().node(node).replicator();
   const Origin& sender = message.clock.origin;
   const bool is_old = sender.incarnation != 0 &&
                       sender.incarnation < replicator.version_vector().NewestIncarnation(sender.node_id);

@@ -17,7 +17,7 @@ void NothingVanishes::NoteDiskLosses() {
 
 void NothingVanishes::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                               const kv::Version& version) {
-  const kv::Replicator& replicator = facts().node(node).replicator();
+  const kv::ReplicatorView& replicator = facts().node(node).replicator();
   recorder_.OnMerge(node, key, held, version, replicator.version_vector());
   if (version.replaces_expired && version.arrival.way == kv::Arrival::Way::kWritten &&
       facts().ExpiresEarly(node))

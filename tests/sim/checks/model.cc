@@ -95,7 +95,7 @@ void ValuesFollowTheModel::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Removed& removed : facts().removed()) {
     if (kv::IsElementKey(removed.key)) unread_[node].emplace(kv::OwnerOf(removed.key));
   }
-  if (facts().node(node).replicator().IsUndoing()) return;
+  if (facts().node(node).replicator().data().IsUndoing()) return;
   std::erase_if(unread_[node], [&](const std::string& key) {
     if (!HasAllDependencies(node, key)) return false;
     CheckContent(node, key);

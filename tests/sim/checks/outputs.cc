@@ -8,7 +8,7 @@ namespace lamppost::sim {
 
 void OutputsAreDurable::OnCommitted(NodeIndex node, const kv::Output& output) {
   if (output.batch.empty()) return;
-  const kv::Replicator& replicator = facts().node(node).replicator();
+  const kv::ReplicatorView& replicator = facts().node(node).replicator();
   states_[node].push_back({facts().node(node).disk().FsyncMark(), replicator.local_state().clock_limit,
                            replicator.local_state().incarnation, replicator.version_vector()});
   states_[node].back().writes.RaiseAll(replicator.data_state().received);

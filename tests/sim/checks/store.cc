@@ -126,7 +126,7 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
 }
 
 void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
-  const kv::Replicator& replicator = facts().node(node).replicator();
+  const kv::ReplicatorView& replicator = facts().node(node).replicator();
   const kv::VersionVector earlier_watermark =
       std::exchange(gc_watermarks_[node], replicator.state().gc_watermark);
   for (const Facts::Stored& stored : facts().stored()) {
@@ -252,7 +252,7 @@ void NothingDependsOnAFailedCommit::OnSentAfterFailure(NodeIndex node) {
 // A new process takes all of its data for durable, and fsyncs that data before it serves.
 void StableIsDurableEverywhere::OnCommitted(NodeIndex node, const kv::Output&) {
   if (facts().AnyDiskLost() || !facts().node(node).IsServing()) return;
-  const uint64_t stable = facts().node(node).replicator().Stable();
+  const uint64_t stable = facts().node(node).replicator().members().Stable();
   const uint64_t from = std::exchange(checked_[node], std::max(checked_[node], stable));
   if (stable <= from) return;
   for (const auto& [origin, writes] : facts().writes()) {

@@ -76,7 +76,7 @@ bool WatchIsComplete::KeepsAllTombstones() const {
 }
 
 bool WatchIsComplete::Follow(NodeIndex node) {
-  const kv::Replicator& replicator = facts().node(node).replicator();
+  const kv::ReplicatorView& replicator = facts().node(node).replicator();
   const Node::View& data = facts().node(node).view();
   if (!feed_->IsInRound()) {
     if (!feed_->IsBehind(data.last_writes)) return true;

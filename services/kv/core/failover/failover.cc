@@ -43,9 +43,11 @@ auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& o
 
 }  // namespace
 
-Failover::Failover(const FailoverOptions& options, Replicator* replicator, EpochRecord record)
+Failover::Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
+                   EpochRecord record)
     : options_(options),
       replicator_(replicator),
+      control_(control),
       detector_(&options_, replicator),
       report_(&options_, replicator, &detector_),
       record_(std::move(record)),
@@ -57,7 +59,7 @@ Failover::Failover(const FailoverOptions& options, Replicator* replicator, Epoch
     // A restored store has a final id from the start, even if its snapshot has no keys.
     record_.is_store_blank =
         record_.is_store_new && !replicator->cluster_id().is_final && replicator->data_state().keys == 0;
-    record_.accepted_parts = replicator->UnfinishedParts();
+    record_.accepted_parts = replicator->data().PartiallySynced();
   }
   state_.epoch = record_.epoch;
   state_.fence = record_.fence;
@@ -67,23 +69,24 @@ Failover::Failover(const FailoverOptions& options, Replicator* replicator, Epoch
   // The previous process may have given a lease just before it ended, unless it had no primary but itself.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replicator->options().node_id;
-  if (!was_alone && replicator->member_count() > 1) lease_given_ms_ = 0;
+  if (!was_alone && replicator->members().count() > 1) lease_given_ms_ = 0;
 }
 
 absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options,
-                                                         Replicator* replicator, const StoreReader& store,
+                                                         const ReplicatorView* replicator,
+                                                         PairControl* control, const StoreReader& store,
                                                          std::string witness_url) {
   absl::StatusOr<EpochRecord> record = ReadEpochRecord(store);
   if (!record.ok()) return record.status();
-  std::unique_ptr<Failover> failover(new Failover(options, replicator, *std::move(record)));
+  std::unique_ptr<Failover> failover(new Failover(options, replicator, control, *std::move(record)));
   failover->record_.is_forced &= !witness_url.empty();
   failover->record_.yields_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
-  if (failover->record_.has_abandoned_copy) replicator->KeepPartOfFirstCopy();
-  replicator->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
+  if (failover->record_.has_abandoned_copy) control->KeepPartOfFirstCopy();
+  control->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
-  replicator->SetFence(ReplicatorFenceOf(failover->state_));
-  replicator->SetAuthority(failover->authority());
-  replicator->SetExpiryDuty(failover->expiry_duty());
+  control->SetFence(ReplicatorFenceOf(failover->state_));
+  control->SetAuthority(failover->authority());
+  control->SetExpiryDuty(failover->expiry_duty());
   failover->UpdateReport();
   return failover;
 }
@@ -154,7 +157,7 @@ absl::Status Failover::Force() {
   }
   const bool is_receiving = is_peer_live && replicator_->members().CanCompletePartiallySynced();
   const auto is_answering = [this](const Peer& peer) { return replicator_->members().IsAnswering(peer); };
-  abandons_copy_ = replicator_->readiness() == Readiness::kFilling && !replicator_->IsUndoing() &&
+  abandons_copy_ = replicator_->readiness() == Readiness::kFilling && !replicator_->data().IsUndoing() &&
                    !is_peer_live && absl::c_none_of(replicator_->peers(), is_answering);
   const absl::Status status = abandons_copy_
                                   ? absl::OkStatus()
@@ -176,7 +179,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   if (std::exchange(abandons_copy_, false)) {
     report_.Log("goes on with only a part of the data, because an operator has forced it during its copy",
                 Severity::kWarning);
-    replicator_->AbandonCopy();
+    control_->AbandonCopy();
     record_.has_abandoned_copy = true;
   }
   NoteAddresses();
@@ -190,12 +193,12 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   LeaveNewStore();
   NoteMissedWrites();
   ConfigureReplicator();
-  replicator_->SetAuthority(authority());
+  control_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
   const bool is_needed = is_admitted_ && peer != nullptr && !peer->state().is_stopping;
   has_stopped_ = state_.is_stopping && !is_needed;
   UpdateRoute();
-  replicator_->SetExpiryDuty(expiry_duty());
+  control_->SetExpiryDuty(expiry_duty());
   UpdateReport();
 }
 
@@ -221,7 +224,7 @@ bool Failover::HasFreshEcho(const Contact& contact) const {
 // | is in the middle of a catch-up, as a candidate is  | no         | it may have half of a transaction |
 // | otherwise                                          | yes        |                                   |
 void Failover::UpdateInSync() {
-  state_.is_in_sync = is_admitted_ && !woke_ms_ && replicator_->HasWholeEvents(state_.epoch.primary);
+  state_.is_in_sync = is_admitted_ && !woke_ms_ && replicator_->data().HasWholeEvents(state_.epoch.primary);
 }
 
 // A replica takes a catch-up of its primary's writes only after it has learned that it is dropped. A
@@ -229,11 +232,11 @@ void Failover::UpdateInSync() {
 void Failover::ConfigureReplicator() {
   const Origin& origin = state_.epoch.primary;
   const bool stays_whole =
-      is_admitted_ && state_.leader != replicator_->me() && replicator_->HasWholeEvents(origin);
-  replicator_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
+      is_admitted_ && state_.leader != replicator_->me() && replicator_->data().HasWholeEvents(origin);
+  control_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
   const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
-    replicator_->SetFollowerState(
+    control_->SetFollowerState(
         i, primary() == nullptr ? FollowerState::kOut : primary()->in_sync_set.StateOf(peers[i].origin()));
   }
 }
@@ -256,7 +259,7 @@ void Failover::LeaveNewStore() {
     state_.is_store_new = state_.is_store_blank = false;
   }
   const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
-  replicator_->HoldClusterId(witness_ && state_.is_store_new && waits);
+  control_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
 
 // Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
@@ -280,7 +283,7 @@ void Failover::UpdateLoss() {
 // even as the primary.
 Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
-  if (replicator_->HasOrphanedFullSync()) return Loss::kRestOfSync;
+  if (control_->HasOrphanedFullSync()) return Loss::kRestOfSync;
   if (MayServe() || !detector_.latest().state.is_store_new) return Loss::kNone;
   return FindLossBesideNewStore({*replicator_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
 }
@@ -293,7 +296,7 @@ void Failover::Decide() {
     RaiseFence(peer->state().fence, peer->state().claims);
   }
   // During a large undo, the node may have half of a transaction. So it neither follows nor votes.
-  if (replicator_->IsUndoing()) {
+  if (replicator_->data().IsUndoing()) {
     if (state_.role != Role::kWaiting) BecomeWaiting("it undoes its unacknowledged writes");
     return;
   }
@@ -314,31 +317,27 @@ void Failover::Decide() {
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
   const bool have_both_served = has_claim_ && !witness_;
-  if (peer.state().claims <= state_.claims || have_both_served) return replicator_->Confirm(kept);
+  if (peer.state().claims <= state_.claims || have_both_served) return control_->Confirm(kept);
   record_.has_missed_writes = true;
   is_admitted_ = false;
   if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has served alone"));
-  if (replicator_->HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(replicator_->Undo(kept));
-  replicator_->Confirm(UINT64_MAX);
+  if (replicator_->data().HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(control_->Undo(kept));
+  control_->Confirm(UINT64_MAX);
 }
 
-// A witness grants a claim only to a node that has all acknowledged writes, and no part of a transaction,
-// unless an operator forces it. A timer grants it to any node. So after a timer's claim, the writes merge if
-// - the peer is not the incarnation that has confirmed this node's writes. Suppose that this node has crashed
-//   with acknowledged writes still in its undo log, and that its peer has started from a backup;
-// - the peer has a part of them from an interrupted catch-up. Half of a transaction would otherwise stay.
 bool Failover::MustUndo(const Contact& peer) const {
-  if (witness_ && !peer.state().witness.url.empty())
-    return peer.latest.version_vector.NewestIncarnation(record_.writer.node_id) != 0;
-  return state_.epoch.primary == record_.writer && state_.epoch.Includes(peer.origin()) &&
-         peer.latest.partial_writes.At(record_.writer) == 0;
+  return IsUndoSafe(
+      {.has_witness = witness_ && !peer.state().witness.url.empty(),
+       .knows_writer = peer.latest.version_vector.NewestIncarnation(record_.writer.node_id) != 0,
+       .has_confirmed = state_.epoch.primary == record_.writer && state_.epoch.Includes(peer.origin()),
+       .has_partial_writes = peer.latest.partial_writes.At(record_.writer) != 0});
 }
 
 void Failover::RaiseFence(uint64_t fence, uint64_t claims) {
   if (fence <= state_.fence && claims <= state_.claims) return;
   state_.fence = std::max(state_.fence, fence);
   state_.claims = std::max(state_.claims, claims);
-  replicator_->SetFence(ReplicatorFenceOf(state_));
+  control_->SetFence(ReplicatorFenceOf(state_));
   if (Candidate* const candidate = std::get_if<Candidate>(&role_)) candidate->writes_of_voter.reset();
 }
 
@@ -381,7 +380,7 @@ void Failover::StepAs(Candidate* candidate) {
 
 void Failover::StepAs(Voter*) {
   // The catch-up of an elected candidate can overtake the heartbeat with its epoch, which has no replica yet.
-  if (!replicator_->HasWholeEvents(state_.leader)) is_admitted_ = false;
+  if (!replicator_->data().HasWholeEvents(state_.leader)) is_admitted_ = false;
   const Contact* const peer = detector_.peer();
   if (!HasRole(peer, Role::kCandidate) || peer->origin() != state_.leader) Become<Waiting>({});
 }
@@ -454,8 +453,8 @@ bool Failover::MayBeReplaced(const Primary& primary) {
 // Without a claim, only the peer confirms writes; see SettleUnconfirmed. REQUIRES: the node is the primary.
 void Failover::ConfirmWrites() {
   const InSyncSet& in_sync_set = primary()->in_sync_set;
-  replicator_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
-  if (has_claim_) replicator_->Confirm(in_sync_set.confirmed_counter());
+  control_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
+  if (has_claim_) control_->Confirm(in_sync_set.confirmed_counter());
 }
 
 void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
@@ -515,7 +514,8 @@ void Failover::ContinueResignation(Primary* primary) {
     ++route_.version;
     return;
   }
-  if (replicator_->HasUnconfirmed() || (has_successor && !detector_.Has(*peer, *resignation.writes))) return;
+  if (replicator_->data().HasUnconfirmed() || (has_successor && !detector_.Has(*peer, *resignation.writes)))
+    return;
   const Resignation done = resignation;
   Become<Waiting>({});
   state_.successor = done.successor;
@@ -557,7 +557,7 @@ void Failover::CompareWitnesses() {
     yields = witness_ ? is_mixed || (yields && !HasInSyncPeer())
                       : is_mixed && (yields || state_.is_store_new) && !HasInSyncPeer();
   }
-  if (record_.is_forced || (!witness_ && replicator_->member_count() == 1)) yields = false;
+  if (record_.is_forced || (!witness_ && replicator_->members().count() == 1)) yields = false;
 }
 
 // The first row that applies decides:
@@ -619,7 +619,7 @@ Authority Failover::authority() const {
 // A removal may run whenever the write of a client may. A node without a peer has no other writer to fear.
 ExpiryDuty Failover::expiry_duty() const {
   const bool serves = primary() != nullptr && route_.kind == Route::Kind::kExecute;
-  return serves || replicator_->member_count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
+  return serves || replicator_->members().count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
 }
 
 // Nothing stops two timers from granting a claim. So the first row that applies decides:
@@ -633,7 +633,7 @@ ExpiryDuty Failover::expiry_duty() const {
 // | has served alone, and has then restarted | at once                                                     |
 // | may lack acknowledged writes             | once it has listened for its peer for wait_ms               |
 bool Failover::DoesTimerGrantClaim() const {
-  if (primary() != nullptr || record_.is_forced || replicator_->member_count() == 1) return true;
+  if (primary() != nullptr || record_.is_forced || replicator_->members().count() == 1) return true;
   if (AwaitsFirstSync()) return false;
   const Contact* const peer = detector_.peer();
   if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replicator_->me())))
@@ -654,9 +654,10 @@ bool Failover::HasServedAloneLast() const {
 // A node that was admitted had all Redis writes of earlier primaries. So it may have parts of their gRPC
 // writes.
 bool Failover::HasWholeTransactions() const {
-  if (is_admitted_) return replicator_->HasWholeEvents(state_.epoch.primary);
+  if (is_admitted_) return replicator_->data().HasWholeEvents(state_.epoch.primary);
   return absl::c_all_of(replicator_->data_state().received, [this](const VersionVector::Entry& entry) {
-    return replicator_->HasWholeEvents(entry.first) || entry.second <= record_.accepted_parts.At(entry.first);
+    return replicator_->data().HasWholeEvents(entry.first) ||
+           entry.second <= record_.accepted_parts.At(entry.first);
   });
 }
 
@@ -664,12 +665,12 @@ bool Failover::HasWholeTransactions() const {
 // catch-up. Once this node is in sync again, the parts belong to the data, and must not bar its later claims.
 void Failover::AcceptOrphanedParts() {
   if (!state_.is_in_sync) return;
-  if ((MayServe() || HasInSyncPeer()) && replicator_->HasOrphanedFullSync()) {
+  if ((MayServe() || HasInSyncPeer()) && control_->HasOrphanedFullSync()) {
     report_.Log("goes on with a mix of old and new data, because no node has the rest of its full Sync",
                 Severity::kWarning);
-    replicator_->AbandonOrphanedFullSync();
+    control_->AbandonOrphanedFullSync();
   }
-  for (const auto& [origin, counter] : replicator_->UnfinishedParts()) {
+  for (const auto& [origin, counter] : replicator_->data().PartiallySynced()) {
     if (origin != detector_.latest().sender) record_.accepted_parts.Raise(origin, counter);
   }
 }
@@ -677,15 +678,15 @@ void Failover::AcceptOrphanedParts() {
 void Failover::ServeAlone() {
   const bool is_primary = primary() != nullptr;
   RaiseFence(is_primary ? state_.fence : NextNumber(), state_.claims + 1);
-  replicator_->Confirm(UINT64_MAX);
-  record_.accepted_parts.RaiseAll(replicator_->UnfinishedParts());
+  control_->Confirm(UINT64_MAX);
+  record_.accepted_parts.RaiseAll(replicator_->data().PartiallySynced());
   if (is_primary) {
     ConfirmWrites();
   } else if (record_.is_forced) {
     BecomePrimary("an operator has forced it");
   } else if (state_.role == Role::kReplica) {
     BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but may not serve alone"));
-  } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replicator_->member_count() == 1) {
+  } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replicator_->members().count() == 1) {
     BecomePrimary(election_reason_);
   } else {
     BecomePrimary(
@@ -712,7 +713,7 @@ void Failover::Become(Origin leader, Arguments... arguments) {
   state_.role = static_cast<Role>(role_.index());
   state_.leader = std::move(leader);
   if (has_leader()) state_.successor.clear();
-  replicator_->LogUndoableWrites(false);
+  control_->LogUndoableWrites(false);
   ++route_.version;
   if (primary() != nullptr) return;
   aim_ = Aim::kWatch;
@@ -763,7 +764,7 @@ Clearance Failover::clearance() const {
 
 // A silent peer may be cut off rather than dead, and take writes. During the lease, it has no claim.
 bool Failover::HasAllWrites(uint64_t now_ms) const {
-  if (replicator_->member_count() == 1) return true;
+  if (replicator_->members().count() == 1) return true;
   return primary() != nullptr && primary()->in_sync_set.HasWritesOfReplica() &&
          now_ms < clearance().lease_ends_ms;
 }
@@ -812,8 +813,8 @@ void Failover::UpdateRoute() {
   const Contact* const peer = detector_.peer();
   const bool follows = state_.role == Role::kReplica;
   if ((follows && pending_loss_ == Loss::kNone) || MayServe()) served_ms_ = detector_.running_ms();
-  undo_began_ms_ =
-      replicator_->IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_)) : std::nullopt;
+  undo_began_ms_ = replicator_->data().IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_))
+                                                   : std::nullopt;
   const bool refuses = MustRefuse();
   const Route::Kind before = route_.kind;
   if (follows) {
@@ -885,7 +886,7 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   if (!index || !replicator_->peers()[*index].has_answered()) return std::nullopt;
   // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
-  if (replicator_->IsUndoing()) return std::nullopt;
+  if (replicator_->data().IsUndoing()) return std::nullopt;
   sent_ = {*index,
            {.sender = replicator_->me(),
             .cluster = replicator_->options().cluster,
@@ -895,8 +896,8 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
             .sent_ms = sent_ms_,
             .timeout_ms = options_.timeout_ms,
             .state = state_,
-            .version_vector = replicator_->confirmable(),
-            .partial_writes = replicator_->PartiallySyncedOf(replicator_->peers()[*index].node_id()),
+            .version_vector = replicator_->data().confirmable(),
+            .partial_writes = replicator_->data().PartiallySyncedOf(replicator_->peers()[*index].node_id()),
             .accepted_parts = record_.accepted_parts,
             .receiver_address = replicator_->peers()[*index].address()}};
   AddEcho(&sent_->heartbeat);
@@ -940,7 +941,7 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
 // busy machine.
 const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
   if (state_.is_stopping || (primary() != nullptr && primary()->resignation)) return "the primary hands over";
-  if (primary() == nullptr || replicator_->member_count() == 1) return nullptr;
+  if (primary() == nullptr || replicator_->members().count() == 1) return nullptr;
   if (now_ms >= alive_ms_ + options_.long_pause_ms()) return "the node has stood still";
   const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.timeout_ms();
   if (!HasInSyncPeer() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
@@ -951,7 +952,7 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
 }
 
 uint64_t Failover::NextTimeoutMs() const {
-  if (replicator_->member_count() == 1 && has_claim_ && !witness_) return UINT64_MAX;
+  if (replicator_->members().count() == 1 && has_claim_ && !witness_) return UINT64_MAX;
   return options_.heartbeat_ms() - std::min(options_.heartbeat_ms(), alive_ms_ - sent_ms_);
 }
 

@@ -36,41 +36,55 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/witness.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/controls.h"
 
 namespace lamppost::kv {
 
-class Failover {
+// The inputs that a host gives to the fail-over.
+class FailoverInputs {
  public:
-  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged.
-  // The replicator must outlive the result. witness_url: empty without a witness.
-  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options,
-                                                        Replicator* replicator, const StoreReader& store,
-                                                        std::string witness_url = "");
+  virtual ~FailoverInputs() = default;
 
-  // Inputs, within a group. They take effect with its Step.
-  void Receive(Heartbeat heartbeat);
+  virtual void Receive(Heartbeat heartbeat) = 0;
   // REQUIRES: the node has a witness.
-  void Receive(WitnessAnswer answer) { witness_->Receive(std::move(answer)); }
+  virtual void Receive(WitnessAnswer answer) = 0;
   // All clients of this route version have their replies; see Route::Kind::kDrain.
-  void Drained(uint64_t route_version);
-  // Asks this node, the primary, to hand over. status() shows the result. Succeeds without an effect if the
+  virtual void Drained(uint64_t route_version) = 0;
+  // Asks this node, the primary, to hand over. Its status shows the result. Succeeds without an effect if the
   // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
-  absl::Status HandOver(const std::string& node_id);
+  virtual absl::Status HandOver(const std::string& node_id) = 0;
   // Accepts a pending loss, and lets this node serve alone. Writes that only the peer has or had are missing
   // then. With a witness, this holds whatever the record says, also after restarts, until a peer is in sync.
   // FAILED_PRECONDITION (MEMBER_IS_LIVE): the peer answers, and this is not the node to force after a loss.
   // Errors of CheckReady, also while the node still receives writes that the peer has. If the peer does not
   // answer, a node that was copying from it goes on with the part that it has.
-  absl::Status Force();
+  virtual absl::Status Force() = 0;
+  // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
+  virtual void Stop() = 0;
+};
+
+class Failover final : public FailoverInputs {
+ public:
+  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged.
+  // The replicator must outlive the result. witness_url: empty without a witness.
+  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options,
+                                                        const ReplicatorView* replicator,
+                                                        PairControl* control, const StoreReader& store,
+                                                        std::string witness_url = "");
+
+  // Inputs, within a group. They take effect with its Step.
+  void Receive(Heartbeat heartbeat) override;
+  void Receive(WitnessAnswer answer) override { witness_->Receive(std::move(answer)); }
+  void Drained(uint64_t route_version) override;
+  absl::Status HandOver(const std::string& node_id) override;
+  absl::Status Force() override;
+  void Stop() override { state_.is_stopping = true; }
   // Some node has opened a link to this one.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
   // The node has merged a rescue in this group. Its replica has to get in sync again.
   void NoteRescue() {
     if (Primary* const primary = std::get_if<Primary>(&role_)) primary->in_sync_set.NoteRescue();
   }
-  // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
-  void Stop() { state_.is_stopping = true; }
 
   // Call it once in each group except the first, after the inputs. service_level: from StateJudge.
   void Step(uint64_t now_ms, ServiceLevel service_level);
@@ -132,7 +146,7 @@ class Failover {
   };
   struct Voter {};
   struct Primary {
-    Primary(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector)
+    Primary(const FailoverOptions* options, const ReplicatorView* replicator, const FailureDetector* detector)
         : in_sync_set(options, replicator, detector) {}
 
     InSyncSet in_sync_set;
@@ -143,7 +157,8 @@ class Failover {
     uint64_t since_ms;
   };
 
-  Failover(const FailoverOptions& options, Replicator* replicator, EpochRecord record);
+  Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
+           EpochRecord record);
 
   void OpenWitness(std::string url);
   void NoticePause(uint64_t now_ms);
@@ -210,7 +225,8 @@ class Failover {
   void AddEcho(Heartbeat* heartbeat);
 
   const FailoverOptions options_;
-  Replicator* const replicator_;
+  const ReplicatorView* const replicator_;
+  PairControl* const control_;
   FailureDetector detector_;
   FailoverReport report_;
   std::optional<Witness> witness_;

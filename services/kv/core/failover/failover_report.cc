@@ -17,7 +17,7 @@ std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
 
 }  // namespace
 
-FailoverReport::FailoverReport(const FailoverOptions* options, const Replicator* replicator,
+FailoverReport::FailoverReport(const FailoverOptions* options, const ReplicatorView* replicator,
                                const FailureDetector* detector)
     : options_(*options), replicator_(*replicator), detector_(*detector) {
   status_.detail = "the node has started, and asks the other members for their primary";
@@ -142,7 +142,8 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
 }
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
-  if (replicator_.IsUndoing()) return "may not serve clients until it has undone its unacknowledged writes";
+  if (replicator_.data().IsUndoing())
+    return "may not serve clients until it has undone its unacknowledged writes";
   if (situation.witness != nullptr && situation.witness->IsPairReplaced()) {
     return "may not serve clients: this node has the data from before a restore; "
            "run 'lamppost restore --join' at its host";

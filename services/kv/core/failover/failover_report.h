@@ -16,7 +16,7 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/witness.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -40,7 +40,7 @@ class FailoverReport {
   };
 
   // All arguments must outlive this object.
-  FailoverReport(const FailoverOptions* options, const Replicator* replicator,
+  FailoverReport(const FailoverOptions* options, const ReplicatorView* replicator,
                  const FailureDetector* detector);
 
   // Adds a line to the log, and makes it the detail of the status.
@@ -49,7 +49,7 @@ class FailoverReport {
   void Log(std::string line, Severity severity = Severity::kNote);
   void SayEpoch(const Epoch& epoch, absl::string_view why, Severity severity = Severity::kNote);
   void SayOtherPrimary(const std::string& node_id);
-  // keys: the result of Replicator::Undo.
+  // keys: the result of Undoer.
   void LogUndo(const absl::StatusOr<size_t>& keys);
 
   void Update(const Situation& situation);
@@ -63,7 +63,7 @@ class FailoverReport {
   std::string WhyClientsWait() const;
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const FailureDetector& detector_;
   FailoverStatus status_;
   std::vector<std::string> notes_;

@@ -24,7 +24,7 @@ class FailoverTest : public ::testing::Test {
   FailoverTest() : cluster_(testing::FullMesh({"A", "B"}), {.undo_group_bytes = 0}, &recorder_) {
     for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
-      cluster_.Run(node, [](Replicator* replicator) { replicator->SetFence(1); });
+      cluster_.Run(node, [](Replicator* replicator) { replicator->pair()->SetFence(1); });
     }
     Replicate(5000);
     Open();
@@ -33,7 +33,7 @@ class FailoverTest : public ::testing::Test {
   // Starts A's state machine from what it has stored.
   void Open() {
     cluster_.Run(kA, [this](Replicator* replicator) {
-      a_ = Failover::Open({}, replicator, cluster_.disk(kA)).value();
+      a_ = Failover::Open({}, &replicator->view(), replicator->pair(), cluster_.disk(kA)).value();
     });
   }
 
@@ -98,7 +98,7 @@ class FailoverTest : public ::testing::Test {
     ElectionState vote = StateOf(Role::kVoter, OriginOf(kA), 2);
     vote.is_in_sync = true;
     Hear(vote);
-    cluster_.Run(kB, [](Replicator* replicator) { replicator->SetFence(2); });
+    cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->SetFence(2); });
     Replicate(200);
     epoch_ = EpochOf(3, kA);
     Hear(ReplicaB());
@@ -122,7 +122,7 @@ class FailoverTest : public ::testing::Test {
     });
     cluster_.Advance(kTimes.heartbeat_ms());
     Step(ClaimOf(OriginOf(kB)));
-    ASSERT_TRUE(cluster_.replicator(kA).IsUndoing());
+    ASSERT_TRUE(cluster_.replicator(kA).data().IsUndoing());
   }
   void ResumeUndo() {
     cluster_.Run(kA, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
@@ -336,7 +336,7 @@ class LostStoreTest : public FailoverTest {
   // Starts A, and replicates until it has the first part of B's writes.
   void BeginSync() {
     ASSERT_TRUE(cluster_.Start(kA).ok());
-    for (int step = 0; step < 1000 && cluster_.replicator(kA).UnfinishedParts().empty(); ++step) {
+    for (int step = 0; step < 1000 && cluster_.replicator(kA).data().PartiallySynced().empty(); ++step) {
       if (cluster_.wire().empty()) {
         cluster_.Advance(50);
         for (const testing::NodeIndex node : {kA, kB}) cluster_.RunUntilIdle(node);
@@ -346,7 +346,7 @@ class LostStoreTest : public FailoverTest {
       cluster_.wire().pop_front();
       cluster_.Receive(packet.to, {packet});
     }
-    ASSERT_FALSE(cluster_.replicator(kA).UnfinishedParts().empty());
+    ASSERT_FALSE(cluster_.replicator(kA).data().PartiallySynced().empty());
     Open();
   }
   void EmptyDiskOfB() {
@@ -485,7 +485,7 @@ TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   Step(ClaimOf({"B", OriginOf(kB).incarnation + 1}));
   EXPECT_EQ(a_->status().primary, "B");
   EXPECT_EQ(cluster_.replicator(kA).data_state().keys, 1u);
-  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.replicator(kA).data().HasUnconfirmed());
 }
 
 // B has ended its wait in the middle of a catch-up, with half of a transaction.

@@ -8,7 +8,7 @@
 namespace lamppost::kv {
 
 bool FailureDetector::IsDeaf() const {
-  return replicator_.IsUndoing() || replicator_.readiness() == Readiness::kNotAMember;
+  return replicator_.data().IsUndoing() || replicator_.readiness() == Readiness::kNotAMember;
 }
 
 std::optional<PeerIndex> FailureDetector::OnlyPeer() const {

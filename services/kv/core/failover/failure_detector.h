@@ -17,7 +17,7 @@
 
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/options.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -37,7 +37,7 @@ struct Contact {
 class FailureDetector {
  public:
   // Both must outlive this object.
-  FailureDetector(const FailoverOptions* options, const Replicator* replicator)
+  FailureDetector(const FailoverOptions* options, const ReplicatorView* replicator)
       : options_(*options), replicator_(*replicator) {}
 
   // Takes the state only of the process that answers at the peer's address. Returns whether that process is
@@ -83,7 +83,7 @@ class FailureDetector {
   bool IsRecent(const std::optional<uint64_t>& ms) const { return ms && running_ms_ - *ms < timeout_ms_; }
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   Contact contact_;
   bool is_reached_ = false;
   // These four are running times.

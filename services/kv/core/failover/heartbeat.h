@@ -56,7 +56,7 @@ struct ElectionState {
   Role role = Role::kWaiting;
   Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
   Epoch epoch;         // Stored.
-  uint64_t fence = 1;  // Stored; see Replicator::SetFence.
+  uint64_t fence = 1;  // Stored; see PairControl::SetFence.
   // Stored. How often a node has begun to serve alone with a claim. It is a part of the replicator's fence.
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;

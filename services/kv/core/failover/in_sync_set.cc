@@ -32,7 +32,7 @@ bool LagMeter::IsClose(uint64_t now_ms) const {
   return std::max(previous_round_ms_, RoundMs(now_ms)) < kCloseRoundMs;
 }
 
-InSyncSet::InSyncSet(const FailoverOptions* options, const Replicator* replicator,
+InSyncSet::InSyncSet(const FailoverOptions* options, const ReplicatorView* replicator,
                      const FailureDetector* detector)
     : options_(*options),
       replicator_(*replicator),
@@ -116,7 +116,8 @@ void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
 // A follower is not behind as long as this node's own disk has not caught up either.
 void InSyncSet::Observe(const Contact& contact) {
   const uint64_t now_ms = detector_.running_ms();
-  follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()), replicator_.confirmable());
+  follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()),
+                       replicator_.data().confirmable());
   ObserveEcho(contact, detector_.now_ms());
   const uint64_t frame = replicator_.peers()[contact.index].furthest_frame();
   const bool has_further_frame = std::exchange(follower_.furthest_frame, frame) < frame;
@@ -126,7 +127,7 @@ void InSyncSet::Observe(const Contact& contact) {
   if (state() == State::kOut) return;
   if (state() == State::kJoining && !detector_.Has(contact, follower_.base)) return;
   const uint64_t confirmed = detector_.CounterAt(contact, replicator_.me()) + 1;
-  const bool has_all = confirmed > replicator_.confirmable().At(replicator_.me());
+  const bool has_all = confirmed > replicator_.data().confirmable().At(replicator_.me());
   if (confirmed > follower_.confirmed || has_all) follower_.progress_ms = now_ms;
   follower_.confirmed = std::max(follower_.confirmed, confirmed);
 }

@@ -25,7 +25,7 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/throttle.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -50,7 +50,8 @@ class InSyncSet {
  public:
   // Begins with the primary alone. A voter that was in sync joins at once, so that the first reply waits for
   // it. All arguments must outlive this object.
-  InSyncSet(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector);
+  InSyncSet(const FailoverOptions* options, const ReplicatorView* replicator,
+            const FailureDetector* detector);
 
   // When a replica that is out may join.
   enum class Rejoin {
@@ -120,7 +121,7 @@ class InSyncSet {
   void UpdateClearance();
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const FailureDetector& detector_;
   const uint64_t first_counter_;  // Of this node, when it became the primary.
   Follower follower_;

@@ -14,13 +14,13 @@
 #include "services/kv/core/failover/failure_detector.h"
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/witness.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
 // What one node knows.
 struct LossEvidence {
-  const Replicator& replicator;
+  const ReplicatorView& replicator;
   const ElectionState& state;
   const EpochRecord& record;
   const FailureDetector& detector;

@@ -27,7 +27,7 @@ std::string NodeIdOf(const std::string& store) {
 
 }  // namespace
 
-Witness::Witness(const FailoverOptions* options, const Replicator* replicator,
+Witness::Witness(const FailoverOptions* options, const ReplicatorView* replicator,
                  const FailureDetector* detector, WitnessState own, bool is_forced)
     : options_(*options),
       replicator_(*replicator),
@@ -233,7 +233,7 @@ std::string Witness::WhyNoClaim() const {
 // The first row that applies decides. Mistakes of the set-up come first, because waiting does not end them.
 std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   const Contact* const other = peer();
-  if (replicator_.member_count() == 1)
+  if (replicator_.members().count() == 1)
     return "--witness needs exactly two members, but there is only one; use 'lamppost member add'";
   if (other != nullptr && other->state().witness.url != own_.url) {
     const std::string& url = other->state().witness.url;

@@ -40,7 +40,7 @@
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -77,7 +77,7 @@ class Witness {
   };
 
   // own: the URL and the name of this node's store. All pointers must outlive this object.
-  Witness(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector,
+  Witness(const FailoverOptions* options, const ReplicatorView* replicator, const FailureDetector* detector,
           WitnessState own, bool is_forced);
 
   // Takes effect with the next Step, unless the call is obsolete by then.
@@ -137,7 +137,7 @@ class Witness {
   std::string WhyUnprotected(bool are_both_in_sync) const;
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const FailureDetector& detector_;
   WitnessState own_;
   const std::string store_;  // As the record names it.

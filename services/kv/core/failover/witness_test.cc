@@ -36,7 +36,8 @@ class WitnessTest : public testing::ReplicatorTest {
     cluster_.Crash(0, testing::Notice::kAtOnce);
     EXPECT_TRUE(cluster_.Start(0).ok());
     cluster_.Run(0, [&](Replicator* replicator) {
-      a_ = Failover::Open({.wait_ms = 3000}, replicator, cluster_.disk(0), url).value();
+      a_ = Failover::Open({.wait_ms = 3000}, &replicator->view(), replicator->pair(), cluster_.disk(0), url)
+               .value();
     });
     call_.reset();
     Pass(300, std::nullopt);
@@ -56,7 +57,7 @@ class WitnessTest : public testing::ReplicatorTest {
   void Pass(uint64_t duration_ms, const std::optional<ElectionState>& of_b) {
     for (uint64_t passed_ms = 0; passed_ms < duration_ms; passed_ms += 100) {
       const ElectionState& state = a_->state();
-      cluster_.Run(1, [&](Replicator* b) { b->SetFence((state.claims << 32) + state.fence); });
+      cluster_.Run(1, [&](Replicator* b) { b->pair()->SetFence((state.claims << 32) + state.fence); });
       cluster_.Advance(100);
       for (int round = 0; round < 4; ++round) {
         for (const testing::NodeIndex node : {0, 1}) cluster_.RunUntilIdle(node);
@@ -251,7 +252,7 @@ TEST_F(WitnessTest, CleansUpWithoutThePeerOnlyWithAClaim) {
   ElectA();
   cluster_.Crash(1, testing::Notice::kAtOnce);
   cluster_.Run(0, [](Replicator* replicator) { replicator->SetDiskShort(true); });
-  const Replicator& a = cluster_.replicator(0);
+  const ReplicatorView& a = cluster_.replicator(0);
   Pass(2 * a.options().absence_ms, std::nullopt);
   EXPECT_FALSE(a.ExpiresEarly());
   Accept(Show(Both()));
@@ -583,7 +584,7 @@ TEST_F(WitnessTest, PartsThatTheNodeHadWhileItWasInSyncBarNoLaterClaim) {
   Pass(300, PrimaryB());
   const std::string both = Both();
   Restart();
-  ASSERT_FALSE(cluster_.replicator(0).HasWholeEvents(chunk.clock.origin));
+  ASSERT_FALSE(cluster_.replicator(0).data().HasWholeEvents(chunk.clock.origin));
   Pass(4000, std::nullopt);
   EXPECT_TRUE(Show(both));
 }

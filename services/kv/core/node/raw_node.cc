@@ -46,8 +46,8 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
   if (!replicator.ok()) return replicator.status();
   std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage));
   if (!failover) return node;
-  absl::StatusOr<std::unique_ptr<Failover>> opened =
-      Failover::Open(*failover, node->replicator_.get(), *storage, std::move(witness_url));
+  absl::StatusOr<std::unique_ptr<Failover>> opened = Failover::Open(
+      *failover, &node->replicator(), node->replicator_->pair(), *storage, std::move(witness_url));
   if (!opened.ok()) return opened.status();
   node->failover_ = *std::move(opened);
   return node;
@@ -55,10 +55,8 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
 
 void RawNode::Start(Host host) {
   host_ = std::move(host);
-  replicator_->ObserveProgress(host_.on_progress);
-  replicator_->ObserveMerges(host_.on_merge);
-  replicator_->ObserveUndos(host_.on_undo);
-  judge_.emplace(replicator_.get(), NowMs());
+  replicator_->Observe(host_.on_progress, host_.on_merge, host_.on_undo);
+  judge_.emplace(&replicator(), NowMs());
 }
 
 // Inputs.
@@ -70,10 +68,10 @@ void RawNode::Begin(uint64_t unix_us) {
   began_ms_ = NowMs();
   // The connections that have waited for unconfirmed writes are closed by now.
   if (failover_ != nullptr && !Serves() && failover_->route().kind != Route::Kind::kDrain)
-    replicator_->DiscountUnconfirmed();
+    replicator_->pair()->DiscountUnconfirmed();
   replicator_->Begin(began_ms_, unix_us);
   replicator_->LimitData(Serves());
-  full_at_bytes_ = replicator_->written_bytes() + host_.group_bytes_max;
+  full_at_bytes_ = replicator().written_bytes() + host_.group_bytes_max;
   AnnounceKeyChanges();
 }
 
@@ -128,7 +126,7 @@ void RawNode::ProposeFirst(Write write) {
 }
 
 bool RawNode::IsOverloaded() const {
-  return replicator_->IsCongested() || replicator_->evictor().IsBehind();
+  return replicator().IsCongested() || replicator().evictor().IsBehind();
 }
 
 bool RawNode::MustDefer() const {
@@ -292,7 +290,7 @@ const char* RawNode::WhyAbortCommand() const {
 // | a quarter of the reserve is spare  | deletions                                         |
 // | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
-  const std::optional<absl::Status> refusal = replicator_->WriteRefusal();
+  const std::optional<absl::Status> refusal = replicator().WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   if (space.are_files_deleted) {
     const bool has_room = space.spare_bytes > space.reserve_bytes;
@@ -311,7 +309,7 @@ void RawNode::ReportFreeSpace(const FreeSpace& space) {
 
 bool RawNode::MaySkipGroup() {
   return std::exchange(has_fsynced_, false) && NowMs() < began_ms_ + kShortFsyncMs &&
-         replicator_->held_replies().empty();
+         replicator().held_replies().empty();
 }
 
 uint64_t RawNode::NextTimeoutMs() const {

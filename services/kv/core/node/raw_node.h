@@ -9,7 +9,7 @@
 //   node.Begin(unix_us);
 //   node.Propose(…); node.Receive(…); …   // Any number of inputs, until IsGroupFull().
 //   node.RunWaitingWrites();
-//   node.ReceiveHeartbeat(…); …           // The inputs of the fail-over come last, so that they are fresh.
+//   node.failover_inputs()->Receive(…);   // The inputs of the fail-over come last, so that they are fresh.
 //   node.Stage();
 //   node.Commit();
 //   do {
@@ -48,7 +48,7 @@
 
 namespace lamppost::kv {
 namespace testing {
-class Cluster;
+struct NodeInternals;
 }
 
 class RawNode {
@@ -63,9 +63,9 @@ class RawNode {
     uint64_t group_bytes_max = uint64_t{4} << 20;  // A group takes no input once it has written this much.
     // Runs every few milliseconds while a group works, and may call KeepAlive. May be empty.
     std::function<void()> on_progress = nullptr;
-    // For the simulator, as Replicator::ObserveMerges and Replicator::ObserveUndos. May be empty.
+    // For the simulator; see Replicator::Observe. May be empty.
     Table::MergeObserver on_merge = nullptr;
-    Replicator::UndoObserver on_undo = nullptr;
+    Undoer::Observer on_undo = nullptr;
   };
 
   struct Write {
@@ -143,41 +143,19 @@ class RawNode {
   // REQUIRES: no fsync is running.
   absl::Status CommitAndFsync();
   bool IsInGroup() const { return is_in_group_; }
-  bool IsGroupFull() const { return replicator_->written_bytes() > full_at_bytes_; }
+  bool IsGroupFull() const { return replicator().written_bytes() > full_at_bytes_; }
   // Whether the next undoable write would have to wait for a later group.
   bool MustDefer() const;
 
-  // The other inputs of a group. Replicator has their contracts.
-  template <typename Message>
-  void Follow(const Message& message) {
-    replicator_->Follow(message);
-  }
-  void LinkUp(PeerIndex peer) { replicator_->LinkUp(peer); }
-  void LinkDown(PeerIndex peer, std::string why) { replicator_->LinkDown(peer, std::move(why)); }
-  void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer) { replicator_->ReceiveAnswer(peer, answer); }
-  void ReceiveReceipt(PeerIndex peer, uint64_t frame) { replicator_->ReceiveReceipt(peer, frame); }
+  // The other inputs of a group.
   void Receive(LinkId link, const SyncMessage& message);
-  void NoteFrame(uint64_t frame) { replicator_->NoteFrame(frame); }
-  void InboundDown(LinkId link) { replicator_->InboundDown(link); }
-  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the
-  // commands.
+  // As Rescuer::Receive. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the commands.
   absl::StatusOr<bool> Rescue(RescuePart part);
-  void Prefetch(absl::Span<const absl::string_view> keys) { replicator_->Prefetch(keys); }
-  void ReserveClock(uint64_t counter) { replicator_->ReserveClock(counter); }
-  void EndReplicaWaits() { replicator_->EndReplicaWaits(); }
-  void SetTracing(bool is_on) { is_on ? replicator_->StartTrace() : replicator_->StopTrace(); }
-  // From now on, writes and Syncs fail with this status. REQUIRES: its reason is SHUTTING_DOWN.
-  void RefuseWritesForGood(absl::Status why) { replicator_->RefuseWrites(std::move(why)); }
-
-  // The inputs of the fail-over, within a group or from KeepAlive. Failover has their contracts. REQUIRES:
-  // the node belongs to a pair.
-  void ReceiveHeartbeat(Heartbeat heartbeat) { failover_->Receive(std::move(heartbeat)); }
-  void ReceiveWitnessAnswer(WitnessAnswer answer) { failover_->Receive(std::move(answer)); }
+  Exchange* exchange() { return replicator_->exchange(); }
+  HostControl* control() { return replicator_->control(); }
+  // These two are also for KeepAlive. REQUIRES: the node belongs to a pair.
+  FailoverInputs* failover_inputs() { return failover_.get(); }
   void NoteNewLink() { failover_->NoteNewLink(NowMs()); }
-  void Drained(uint64_t route_version) { failover_->Drained(route_version); }
-  absl::Status HandOver(const std::string& node_id) { return failover_->HandOver(node_id); }
-  absl::Status Force() { return failover_->Force(); }
-  void Leave() { failover_->Stop(); }
 
   // At any time.
   // Thread-safe. It must have observed the counter of a request before Propose, and have followed that of a
@@ -196,7 +174,6 @@ class RawNode {
 
   // Between groups.
   void ReportFreeSpace(const FreeSpace& space);
-  void SetKeyEvents(bool is_on) { replicator_->key_changes()->set_has_events(is_on); }  // See KeyChanges.
   void ReportDamage() { judge_->ReportDamage(); }
   // Whether the host was woken only by the end of a short fsync, which needs no group. Any other reason for a
   // group ends the next wait.
@@ -208,7 +185,7 @@ class RawNode {
   bool ShouldGatherWrites(size_t unanswered) const;
 
   // Views for reports.
-  const Replicator& replicator() const { return *replicator_; }
+  const ReplicatorView& replicator() const { return replicator_->view(); }
   const Failover* failover() const { return failover_.get(); }  // Null in a cluster.
   const CommitPipeline& pipeline() const { return pipeline_; }
   // As of the latest Stage.
@@ -218,7 +195,7 @@ class RawNode {
   const Backlog& backlog() const { return backlog_; }
 
  private:
-  friend class testing::Cluster;  // The unit tests of Replicator run in it.
+  friend struct testing::NodeInternals;
 
   RawNode(std::unique_ptr<Replicator> replicator, Storage* storage);
 

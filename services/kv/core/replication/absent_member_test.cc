@@ -63,7 +63,7 @@ class AbsentMemberTest : public testing::ReplicatorTest {
     });
   }
   void SetAuthority(testing::NodeIndex node, Authority authority) {
-    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetAuthority(authority); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->pair()->SetAuthority(authority); });
   }
   void Cut() {
     cluster_.Pause(kB);
@@ -124,7 +124,7 @@ class AbsentMemberTest : public testing::ReplicatorTest {
     Mend();
     Pass(20'000);
     for (const auto node : {kA, kB}) {
-      const Replicator& replicator = cluster_.replicator(node);
+      const ReplicatorView& replicator = cluster_.replicator(node);
       EXPECT_TRUE(replicator.Converged());
       EXPECT_EQ(replicator.readiness(), Readiness::kReady);
       EXPECT_FALSE(HasGivenUp(node));
@@ -187,7 +187,7 @@ TEST_F(AbsentMemberTest, TheSoleAuthorityRemovesTheValuesOfAllNodesAtOnceButKeep
   SetAuthority(kA, Authority::kSole);
   Write(kA, "counter", action::Increment{1});
   recorder_.key_events.clear();
-  cluster_.Run(kA, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->control()->SetKeyEvents(true); });
   Settle();
   EXPECT_EQ(StoredAt(kA), Values());
   EXPECT_EQ(recorder_.key_events, (testing::Recorder::KeyEvents{{"counter", KeyEvent::Kind::kExpired}}));
@@ -205,16 +205,16 @@ TEST_F(AbsentMemberTest, ARemovalOfTheSoleAuthorityIsUndoneLikeAClientsWrite) {
   cluster_.SetWallOffset(kB, -5000);
   SetAuthority(kA, Authority::kSole);
   cluster_.Run(kA, [](Replicator* replicator) {
-    replicator->SetExpiryDuty(ExpiryDuty::kAll);
-    replicator->LogUndoableWrites(true);
+    replicator->pair()->SetExpiryDuty(ExpiryDuty::kAll);
+    replicator->pair()->LogUndoableWrites(true);
   });
   Settle();
   ASSERT_EQ(TombstonesAt(kA), 1u);
   Expire(kB, "cart", kHourMs);
   cluster_.Run(kA, [](Replicator* replicator) {
-    replicator->SetAuthority(Authority::kNone);
-    replicator->SetExpiryDuty(ExpiryDuty::kNone);
-    EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u);
+    replicator->pair()->SetAuthority(Authority::kNone);
+    replicator->pair()->SetExpiryDuty(ExpiryDuty::kNone);
+    EXPECT_EQ(replicator->pair()->Undo(/*kept_counter=*/0).value(), 1u);
   });
   EXPECT_EQ(Rejoin(), (Values{{"cart.tea", "1"}}));
 }
@@ -223,13 +223,14 @@ TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten)
   Put(kB, "job", "1");
   Settle();
   Cut();
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
   Write(kB, "job", testing::PutText("2"), /*is_undoable=*/true);
   SetDiskShort(kA);
   Delete(kA, "job");
   Pass(kGiveUpMs);
-  cluster_.Run(kB,
-               [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(/*kept_counter=*/0).value(), 1u); });
+  cluster_.Run(kB, [](Replicator* replicator) {
+    EXPECT_EQ(replicator->pair()->Undo(/*kept_counter=*/0).value(), 1u);
+  });
   EXPECT_EQ(Rejoin(), Values());
   EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
 }

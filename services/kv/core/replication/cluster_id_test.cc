@@ -184,7 +184,7 @@ TEST(ClusterIdTest, ForeignNodeAtTheAddressOfAnAddedMemberStopsNothing) {
   Site site(specs, /*seed=*/1);
   Site staging(PairAt("s"), /*seed=*/2);
   for (Site* const each : {&site, &staging}) each->Start({0, 1});
-  site->Run(0, [](Replicator* a) { a->Propose(a->members().PlanAddition("B", "pb").value()); });
+  site->Run(0, [](Replicator* a) { a->Propose(a->view().members().PlanAddition("B", "pb").value()); });
   site.Settle();
   ASSERT_TRUE(site.IdOf(0).is_final);
   site->Stop(0);
@@ -206,7 +206,7 @@ TEST(ClusterIdTest, ForeignNodeWithAProvisionalIdMakesNoDuplicate) {
     answer.cluster_id = {.value = 7};
     answer.boot_id = 7;
     answer.refusal = Refusal::kDuplicateNodeId;
-    site->Run(0, [&](Replicator* a) { a->ReceiveAnswer(0, answer); });
+    site->Run(0, [&](Replicator* a) { a->exchange()->ReceiveAnswer(0, answer); });
   }
   EXPECT_TRUE(site.Put(0, "served"));
 }

@@ -18,12 +18,13 @@ constexpr uint64_t kDirtyBytesMax = uint64_t{8} << 20;
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
   const bool waits_for_fsync = output->urgency == Urgency::kMustBeStable || urgent_ > fsynced_;
-  if (output->batch.bytes() < replicator_->options().window_bytes || waits_for_fsync ||
+  if (output->batch.bytes() < replicator_->view().options().window_bytes || waits_for_fsync ||
       !output->trace.points.empty() || !replicator_->CanCommit())
     return early;
   for (OutgoingMessage& outgoing : std::exchange(output->messages, {})) {
     const bool is_first = outgoing.peer < peers_.size() && peers_[outgoing.peer].messages.empty();
-    const bool is_in_sync = replicator_->peers()[outgoing.peer].follower_state() == FollowerState::kInSync;
+    const bool is_in_sync =
+        replicator_->view().peers()[outgoing.peer].follower_state() == FollowerState::kInSync;
     (is_first && is_in_sync ? early : output->messages).push_back(std::move(outgoing));
   }
   if (!early.empty()) storage_->UnmarkLatest();
@@ -56,7 +57,7 @@ void CommitPipeline::RaiseRequirements(const Output& output) {
 }
 
 void CommitPipeline::Hold(Output* output) {
-  const std::vector<Peer>& peers = replicator_->peers();
+  const std::vector<Peer>& peers = replicator_->view().peers();
   peers_.resize(peers.size());
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const uint64_t connection = peers[i].link().connections();
@@ -84,8 +85,8 @@ std::optional<uint64_t> CommitPipeline::BeginFsync(uint64_t now_ms) {
   const bool is_due = wanted > LatestFsyncBegun() || NextTimeoutMs(now_ms) == 0;
   if (!is_due || fsyncs_.size() == kFsyncsMax) return std::nullopt;
   if (fsyncs_.empty()) progress_ms_ = now_ms;
-  fsync_due_ms_ = now_ms + replicator_->options().fsync_interval_ms;
-  fsyncs_.push_back({committed_, committed_bytes_, replicator_->version_vector()});
+  fsync_due_ms_ = now_ms + replicator_->view().options().fsync_interval_ms;
+  fsyncs_.push_back({committed_, committed_bytes_, replicator_->view().version_vector()});
   return committed_;
 }
 

@@ -102,7 +102,7 @@ class CommitPipeline {
     bool has_ended = false;
   };
 
-  bool IsSync() const { return replicator_->options().durability == Durability::kSync; }
+  bool IsSync() const { return replicator_->view().options().durability == Durability::kSync; }
   uint64_t LatestFsyncBegun() const { return fsyncs_.empty() ? fsynced_ : fsyncs_.back().commit; }
   void RaiseRequirements(const Output& output);
   void Hold(Output* output);

@@ -42,14 +42,14 @@ class PipelineTest : public ::testing::Test {
     options.durability = durability;
     replicator_ = Replicator::Open(options, &storage_).value();
     pipeline_.emplace(replicator_.get(), &storage_);
-    replicator_->SetFollowerState(kInSyncPeer, FollowerState::kInSync);
-    replicator_->RequireWholeEvents(Origin{"primary", 1});
+    replicator_->pair()->SetFollowerState(kInSyncPeer, FollowerState::kInSync);
+    replicator_->pair()->RequireWholeEvents(Origin{"primary", 1});
   }
 
   // Also runs the groups that reserve the first counters and decide the incarnation.
   void Start(Durability durability) {
     Open(durability);
-    while (!replicator_->IsIncarnationDecided()) {
+    while (!replicator_->view().IsIncarnationDecided()) {
       RunGroup([] {});
       Fsync();
     }
@@ -121,11 +121,11 @@ TEST_F(PipelineTest, WithSyncOnlyThePushToAnInSyncReplicaPrecedesTheFsync) {
   EXPECT_EQ(Sendable(), "push");
   EXPECT_FALSE(IsVisible());
   EXPECT_FALSE(pipeline_->IsBlocked());
-  EXPECT_NE(replicator_->confirmable(), replicator_->version_vector());
+  EXPECT_NE(replicator_->view().data().confirmable(), replicator_->view().version_vector());
   EndFsync(fsync);
   EXPECT_EQ(Sendable(), "sync confirmation answer reply");
   EXPECT_TRUE(IsVisible());
-  EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
+  EXPECT_EQ(replicator_->view().data().confirmable(), replicator_->view().version_vector());
 }
 
 TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFsyncFollowsInTime) {
@@ -134,13 +134,13 @@ TEST_F(PipelineTest, WithIntervalNothingWaitsAndTheFsyncFollowsInTime) {
   EXPECT_EQ(Sendable(), kAll);
   EXPECT_TRUE(IsVisible());
   EXPECT_EQ(pipeline_->awaited_by_next_writes(), 0u);
-  EXPECT_EQ(replicator_->confirmable(), replicator_->version_vector());
-  EXPECT_NE(replicator_->durable_version_vector(), replicator_->version_vector());
-  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replicator_->options().fsync_interval_ms);
-  now_ms_ += replicator_->options().fsync_interval_ms;
+  EXPECT_EQ(replicator_->view().data().confirmable(), replicator_->view().version_vector());
+  EXPECT_NE(replicator_->view().data().durable(), replicator_->view().version_vector());
+  EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), replicator_->view().options().fsync_interval_ms);
+  now_ms_ += replicator_->view().options().fsync_interval_ms;
   EXPECT_EQ(pipeline_->BeginFsync(now_ms_ - 1), std::nullopt);
   Fsync();
-  EXPECT_EQ(replicator_->durable_version_vector(), replicator_->version_vector());
+  EXPECT_EQ(replicator_->view().data().durable(), replicator_->view().version_vector());
   EXPECT_EQ(pipeline_->NextTimeoutMs(now_ms_), UINT64_MAX);
 }
 
@@ -189,7 +189,7 @@ TEST_F(PipelineTest, UnreservedCountersReachOnlyInSyncReplicasAndThePrimary) {
 TEST_F(PipelineTest, ReservesAheadSoThatNoOutputWaits) {
   Start(Durability::kInterval);
   const uint64_t limit = Limit();
-  while (replicator_->local_state().clock_limit == limit) {
+  while (replicator_->view().local_state().clock_limit == limit) {
     Write();
     ASSERT_EQ(Sendable(), kAll);
   }
@@ -201,9 +201,9 @@ TEST_F(PipelineTest, AnOutputWaitsForTheFirstReservationThatCoversIt) {
   Start(Durability::kInterval);
   Follow(10'000);
   const uint64_t first = BeginFsync();
-  const uint64_t reserved = replicator_->local_state().clock_limit;
+  const uint64_t reserved = replicator_->view().local_state().clock_limit;
   Follow(reserved - 100);
-  ASSERT_GT(replicator_->local_state().clock_limit, reserved);
+  ASSERT_GT(replicator_->view().local_state().clock_limit, reserved);
   Follow(1'000'000);
   EndFsync(first);
   EXPECT_EQ(Limit(), reserved);
@@ -225,47 +225,47 @@ TEST_F(PipelineTest, AnUrgentCommitHoldsAllOutputAndTheNextGroup) {
   };
   expect_urgent("the first group", [] {});
   expect_urgent("the first incarnation", [] {});
-  expect_urgent("counters that a client waits for", [&] { replicator_->ReserveClock(10'000); });
+  expect_urgent("counters that a client waits for", [&] { replicator_->control()->ReserveClock(10'000); });
   expect_urgent("the shutdown", [&] { replicator_->ReleaseClock(); });
 }
 
 TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   Start(Durability::kSync);
-  replicator_->LogUndoableWrites(true);
+  replicator_->pair()->LogUndoableWrites(true);
   Write(UndoablePut());
   Fsync();
   Sendable();
-  const auto confirm = [&] { replicator_->Confirm(replicator_->last_written_counter()); };
+  const auto confirm = [&] { replicator_->pair()->Confirm(replicator_->view().last_written_counter()); };
   ASSERT_TRUE(RunGroup(confirm).batch.empty()) << "it waits for the next batch";
   Sendable();
   now_ms_ += 50;
   ASSERT_FALSE(RunGroup([] {}).batch.empty());
   EXPECT_EQ(Sendable(), kAll);
   EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
-  EXPECT_NE(pipeline_->BeginFsync(now_ms_ + replicator_->options().fsync_interval_ms), std::nullopt);
+  EXPECT_NE(pipeline_->BeginFsync(now_ms_ + replicator_->view().options().fsync_interval_ms), std::nullopt);
 }
 
 // The node has dropped its replica, so only its own store says that the write is acknowledged.
 TEST_F(PipelineTest, TheEndOfTheUndoLogIsUrgent) {
   Start(Durability::kSync);
-  replicator_->LogUndoableWrites(true);
+  replicator_->pair()->LogUndoableWrites(true);
   Write(UndoablePut());
   Fsync();
   RunGroup([&] {
-    replicator_->LogUndoableWrites(false);
-    replicator_->Confirm(UINT64_MAX);
+    replicator_->pair()->LogUndoableWrites(false);
+    replicator_->pair()->Confirm(UINT64_MAX);
   });
   EXPECT_TRUE(pipeline_->IsBlocked());
 }
 
 TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
   Start(Durability::kSync);
-  replicator_->LogUndoableWrites(true);
+  replicator_->pair()->LogUndoableWrites(true);
   Write(UndoablePut());
   Fsync();
   Sendable();
   RunGroup([&] {
-    replicator_->Confirm(replicator_->last_written_counter());
+    replicator_->pair()->Confirm(replicator_->view().last_written_counter());
     replicator_->Propose(Put());
   });
   EXPECT_EQ(Sendable(), "push");
@@ -273,7 +273,7 @@ TEST_F(PipelineTest, AWriteBesideTheCleanUpStillWaits) {
 
 TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest) {
   Start(Durability::kSync);
-  const size_t large_bytes = replicator_->options().window_bytes;
+  const size_t large_bytes = replicator_->view().options().window_bytes;
   const auto early_syncs_of = [&](const Proposal& proposal) {
     Output output = OutputOf([&] { replicator_->Propose(proposal); });
     const size_t count = pipeline_->TakeEarlySyncs(&output).size();
@@ -294,7 +294,7 @@ TEST_F(PipelineTest, ALargePushLeavesBeforeItsCommitWhileTheStoreIsNotTheLatest)
 TEST_F(PipelineTest, RunsTwoFsyncsThatEachCoverOnlyEarlierCommits) {
   Start(Durability::kSync);
   Write();
-  const VersionVector covered = replicator_->version_vector();
+  const VersionVector covered = replicator_->view().version_vector();
   const uint64_t first = BeginFsync();
   EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
   EXPECT_FALSE(pipeline_->IsSaturated());
@@ -305,20 +305,20 @@ TEST_F(PipelineTest, RunsTwoFsyncsThatEachCoverOnlyEarlierCommits) {
   Write();
   EXPECT_EQ(pipeline_->BeginFsync(now_ms_), std::nullopt);
   EndFsync(first);
-  EXPECT_EQ(replicator_->durable_version_vector(), covered);
+  EXPECT_EQ(replicator_->view().data().durable(), covered);
   EXPECT_EQ(pipeline_->TakeSendable().replies.size(), 1u);
   EXPECT_EQ(BeginFsync(), second + 2);
 }
 
 TEST_F(PipelineTest, AnFsyncTakesEffectOnlyAfterTheEarlierOne) {
   Start(Durability::kSync);
-  const VersionVector durable = replicator_->durable_version_vector();
+  const VersionVector durable = replicator_->view().data().durable();
   Write();
   const uint64_t first = BeginFsync();
   Write();
   Fsync();
   EXPECT_EQ(Sendable(), "push push");
-  EXPECT_EQ(replicator_->durable_version_vector(), durable);
+  EXPECT_EQ(replicator_->view().data().durable(), durable);
   EndFsync(first);
   const std::vector<Reply> replies = pipeline_->TakeSendable().replies;
   ASSERT_EQ(replies.size(), 2u);
@@ -328,7 +328,7 @@ TEST_F(PipelineTest, AnFsyncTakesEffectOnlyAfterTheEarlierOne) {
 TEST_F(PipelineTest, ASyncDoesNotOvertakeAnEarlierOneForItsPeer) {
   Start(Durability::kSync);
   Write();
-  replicator_->SetFollowerState(kOtherPeer, FollowerState::kInSync);
+  replicator_->pair()->SetFollowerState(kOtherPeer, FollowerState::kInSync);
   Write();
   EXPECT_EQ(Sendable(), "push push");
 }
@@ -342,12 +342,12 @@ TEST_F(PipelineTest, AnAnswerDoesNotOvertakeAnEarlierOne) {
 
 TEST_F(PipelineTest, DropsTheSyncsOfAConnectionThatHasEnded) {
   Start(Durability::kSync);
-  RunGroup([&] { replicator_->LinkUp(kOtherPeer); });
+  RunGroup([&] { replicator_->exchange()->LinkUp(kOtherPeer); });
   Write();
   Sendable();
   RunGroup([&] {
-    replicator_->LinkDown(kOtherPeer, "the connection is lost");
-    replicator_->LinkUp(kOtherPeer);
+    replicator_->exchange()->LinkDown(kOtherPeer, "the connection is lost");
+    replicator_->exchange()->LinkUp(kOtherPeer);
   });
   Fsync();
   EXPECT_EQ(Sendable(), "push sync confirmation answer confirmation answer reply reply");
@@ -389,7 +389,7 @@ TEST_F(PipelineTest, StallsIfNoFsyncEndsInTimeForItsSize) {
 TEST_F(PipelineTest, NothingOfAFailedCommitTakesEffect) {
   Start(Durability::kInterval);
   const uint64_t limit = Limit();
-  const VersionVector durable = replicator_->durable_version_vector();
+  const VersionVector durable = replicator_->view().data().durable();
   Output output = OutputOf([&] {
     replicator_->clock()->Follow(limit);
     replicator_->Propose(Put());
@@ -398,7 +398,7 @@ TEST_F(PipelineTest, NothingOfAFailedCommitTakesEffect) {
   EXPECT_EQ(pipeline_->Commit(&output), absl::UnavailableError("no disk"));
   EXPECT_EQ(Sendable(), "");
   EXPECT_EQ(Limit(), limit);
-  EXPECT_EQ(replicator_->durable_version_vector(), durable);
+  EXPECT_EQ(replicator_->view().data().durable(), durable);
 }
 
 }  // namespace

@@ -50,7 +50,8 @@ class DataSet {
   // Both raise DataState::client_writes.
   void NoteClientWrite(const Timestamp& write);
   void RaiseClientWrites(const VersionVector& writes);
-  // See Replicator.
+  // Call it while no client can get a reply to a logged write. These writes then no longer count for
+  // DataState::client_writes, even if they become final later.
   void DiscountUnconfirmed();
   void CountPartiallySynced() { ++partially_synced_count_; }
   // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
@@ -82,13 +83,21 @@ class DataSet {
   const DataState& state() const { return state_; }
   const VersionVector& version_vector() const { return state_.version_vector; }
   const VersionVector& gc_watermark() const { return state_.gc_watermark; }
+  // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
   bool HasUnconfirmed() const { return !undo_log_.empty(); }
-  uint64_t FirstUnconfirmed() const { return undo_log_.FirstCounter(); }
+  uint64_t FirstUnconfirmed() const { return undo_log_.FirstCounter(); }  // Or UINT64_MAX.
   bool IsUndoing() const { return undo_log_.IsUndoing(); }
   // The part of the version vector that is on stable storage, now or when the output of this group leaves.
   const VersionVector& durable() const { return durable_; }
   const VersionVector& DurableAfterCommit() const;
-  VersionVector LastWrites() const;  // See Replicator.
+  // The writes that are as durable as the node's mode requires, so that it may confirm them to others.
+  const VersionVector& confirmable() const {
+    return options_.durability == Durability::kSync ? durable_ : state_.version_vector;
+  }
+  // The version vector with each entry lowered to the last write of its origin that this node has stored or
+  // collected. It covers the same writes, without counters that only this node knows because nothing was
+  // written there. A session with such counters could wait for ever once this node is gone.
+  VersionVector LastWrites() const;
   // A node in the middle of a full Sync may still hold the deleted keys between its version vector and its GC
   // watermark. The capped watermark excludes them.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
@@ -99,6 +108,10 @@ class DataSet {
   bool HasPartiallySynced() const { return !state_.received.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySynced() const;
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
+  // False while the node has versions of this origin from an unfinished catch-up.
+  bool HasWholeEvents(const Origin& origin) const {
+    return state_.received.At(origin) <= version_vector().At(origin);
+  }
   // Whether a catch-up has brought the writes of any other node.
   bool HasCountersOfOthers() const;
   // Whether no other node has ever sent data, so that the store has no key that the cluster may have deleted.

@@ -127,7 +127,7 @@ TEST_F(EvictorTest, ALargeCollectionMakesRoomBeforeItsElementsAreSwept) {
 
 TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
   LimitAWithoutB(10 * kKeyBytes);
-  const Replicator& a = cluster_.replicator(kA);
+  const ReplicatorView& a = cluster_.replicator(kA);
   for (int round = 0; a.data_state().tombstones <= TombstoneCollector::kCrowdingTombstonesMin; ++round) {
     EXPECT_FALSE(a.peers()[0].is_given_up());
     Proposal proposal;
@@ -145,7 +145,7 @@ TEST_F(EvictorTest, KeepsFewTombstonesForAnAbsentMemberAlthoughTheDiskHasRoom) {
 TEST_F(EvictorTest, KeepsExpiredValuesForAnAbsentMemberUntilTheyCrowdTheWalk) {
   LimitAWithoutB(10 * kKeyBytes);
   PutExpired(2 * TombstoneCollector::kCrowdingTombstonesMin);
-  const Replicator& a = cluster_.replicator(kA);
+  const ReplicatorView& a = cluster_.replicator(kA);
   Fill('k', 10);
   for (uint64_t ms = 0; ms < 2 * a.options().absence_ms; ms += 1000)
     EXPECT_EQ(LiveBytesAfter(1000), 10 * kKeyBytes);
@@ -166,7 +166,7 @@ TEST_F(EvictorTest, BothNodesAnnounceAnEviction) {
   Fill('k', 1);
   LimitA(kKeyBytes);
   for (const auto node : {kA, kB})
-    cluster_.Run(node, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->control()->SetKeyEvents(true); });
   Fill('m', 1);
   Settle();
   const testing::Recorder::KeyEvents::value_type eviction = {"k100", KeyEvent::Kind::kEvicted};
@@ -190,10 +190,10 @@ TEST_F(EvictorTest, AConcurrentPutSurvivesALaterEviction) {
 TEST_F(EvictorTest, AnUnconfirmedEvictionIsUndone) {
   Fill('k', 5);
   LimitA(5 * kKeyBytes);
-  cluster_.Run(kA, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+  cluster_.Run(kA, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
   Fill('m', 3);
   cluster_.RunUntilIdle(kA);
-  cluster_.Run(kA, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 3u); });
+  cluster_.Run(kA, [](Replicator* replicator) { EXPECT_EQ(replicator->pair()->Undo(0).value_or(0), 3u); });
   EXPECT_EQ(Count(), (Counts{{'k', 5}, {'m', 3}}));
   EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
 }

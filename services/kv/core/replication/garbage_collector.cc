@@ -1,8 +1,6 @@
 #include "services/kv/core/replication/garbage_collector.h"
 
-#include <algorithm>
 #include <functional>
-#include <iterator>
 #include <optional>
 #include <utility>
 
@@ -15,13 +13,6 @@ namespace {
 
 // The values that a group without writes reads for the counts of the keys.
 constexpr size_t kCountedReadsMax = 2500;
-// A group keeps the expired values in memory, and the undo log of a primary copies them. So a group reads
-// this much, and the unconfirmed removals take this much, plus one value.
-constexpr uint64_t kRemovedBytesMax = uint64_t{4} << 20;
-// A copy stays on the disk until the store has flushed or compacted, and must not take the room for that. So
-// on a tight disk, a removal takes a quarter of the spare room but at least this much, and a pause follows.
-constexpr uint64_t kRemovedBytesMin = uint64_t{256} << 10;
-constexpr uint64_t kTightDiskPauseMs = 1000;
 
 }  // namespace
 
@@ -84,74 +75,6 @@ bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp&
   return true;
 }
 
-bool GarbageCollector::MayFindExpired() const {
-  return group_->now_ms >= expiry_due_ms_ && (removed_bytes_ < kRemovedBytesMax || !IsRemovalUnconfirmed());
-}
-
-// Each group handles a bounded number of values and the next group continues behind them, so a million values
-// that expire at once delay nothing, and an unreadable value does not delay others.
-std::vector<std::string> GarbageCollector::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
-                                                       NodePredicate expires_for, Expired expired,
-                                                       bool is_logged) {
-  std::vector<std::string> keys;
-  if (!MayFindExpired()) return keys;
-  if (!IsRemovalUnconfirmed()) removed_bytes_ = 0;
-  Horizon horizon = get_horizon();
-  stable_counter_ = horizon.stable;
-  if (expired == Expired::kByOwnClock) horizon = {UINT64_MAX, group_->unix_ms};
-  if (due_.empty()) FindDueEntries(horizon.unix_ms, expires_for);
-  ExpirySearch* const search = table_->expiries();
-  const uint64_t read_bytes_end = table_->read_bytes() + kRemovedBytesMax;
-  const uint64_t bytes_max =
-      is_logged ? std::clamp(node_->spare_disk_bytes() / 4, kRemovedBytesMin, kRemovedBytesMax)
-                : kRemovedBytesMax;
-  const uint64_t value_bytes_max =
-      is_logged ? std::max(node_->free_disk_bytes() / 2, kRemovedBytesMin) : UINT64_MAX;
-  for (; !due_.empty() && removed_bytes_ < bytes_max && table_->read_bytes() < read_bytes_end;
-       due_.pop_front()) {
-    ExpiryKey& entry = due_.front();
-    // An earlier group may have found the entry, with another horizon or role.
-    if (entry.expires_unix_ms > horizon.unix_ms || !expires_for(entry.node_id)) {
-      search->Note(entry.node_id, entry.expires_unix_ms);
-    } else if (MayRemove(entry, horizon.stable, value_bytes_max)) {
-      removed_bytes_ += entry.key.size() + table_->RecordOf(entry.key)->size();  // MayRemove has read it.
-      keys.push_back(std::move(entry.key));
-    }
-  }
-  if (due_.empty() && !search->IsSweeping()) expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
-  if (removed_bytes_ >= bytes_max && bytes_max < kRemovedBytesMax)
-    expiry_due_ms_ = group_->now_ms + kTightDiskPauseMs;
-  // A damaged index can list a key under two writers.
-  std::sort(keys.begin(), keys.end());
-  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
-  return keys;
-}
-
-void GarbageCollector::FindDueEntries(uint64_t until_unix_ms, NodePredicate expires_for) {
-  std::vector<ExpiryKey> entries =
-      table_->expiries()->Sweep(*store_, until_unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for);
-  std::vector<absl::string_view> keys;
-  for (const ExpiryKey& entry : entries) keys.push_back(entry.key);
-  table_->Prefetch(keys);
-  due_.assign(std::make_move_iterator(entries.begin()), std::make_move_iterator(entries.end()));
-}
-
-// Returns whether the value of the entry may go now. If it has to wait, a later sweep finds it again.
-bool GarbageCollector::MayRemove(const ExpiryKey& entry, uint64_t stable, uint64_t value_bytes_max) {
-  if (table_->MoveExpiryEntry(entry.key)) return false;
-  const absl::StatusOr<const Version*> version = table_->Find(entry.key);
-  if (version.ok() && !data_->undo_log()->Contains(entry.key)) {
-    // A write may have changed the key since the entry was found.
-    if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms) return false;
-    // A member that lacks a Put cannot amend it.
-    const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
-    const bool fits = table_->RecordOf(entry.key)->size() <= value_bytes_max;
-    if (fits && (is_put || (*version)->timestamp.counter <= stable)) return true;
-  }
-  table_->expiries()->Note(entry.node_id, entry.expires_unix_ms);
-  return false;
-}
-
 // A recount neither waits for the next sweep nor slows down under load, because commands wait for it.
 std::vector<std::string> GarbageCollector::SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
                                                             NodePredicate expires_for) {
@@ -174,10 +97,8 @@ std::vector<std::string> GarbageCollector::SweepCollections(absl::FunctionRef<Ho
 }
 
 uint64_t GarbageCollector::NextTimeoutMs() const {
-  const bool finds_expired = (!due_.empty() || table_->expiries()->IsSweeping()) && MayFindExpired();
-  const bool is_sweeping = finds_expired || key_tombstones_.IsSweeping() ||
-                           element_tombstones_.IsSweeping() || table_->collections()->IsSweeping() ||
-                           table_->IsCountingExpiries();
+  const bool is_sweeping = key_tombstones_.IsSweeping() || element_tombstones_.IsSweeping() ||
+                           table_->collections()->IsSweeping() || table_->IsCountingExpiries();
   return is_sweeping ? pace_.PauseMs() : UINT64_MAX;
 }
 

@@ -64,7 +64,7 @@ class LocalNode {
   uint64_t Tick(uint64_t least = 0);
   // The counter before the latest Tick.
   uint64_t previous_counter() const { return previous_counter_; }
-  // See Replicator::Follow.
+  // See Exchange::Follow.
   template <typename Message>
   void Follow(const Message& message);
   // Fills in the clock and the sender of an outgoing message or answer.
@@ -112,7 +112,7 @@ class LocalNode {
   // Stores the shape of the options.
   void AdoptShape();
 
-  // See Replicator::SetFence.
+  // See PairControl::SetFence.
   uint64_t fence() const { return fence_; }
   void SetFence(uint64_t fence) { fence_ = fence; }
   bool IsFencedFrom(uint64_t other_fence) const {

@@ -90,7 +90,7 @@ struct SyncMessage {
   bool wants_buckets = false;
   // Not 0: the sender holds back a message whose MemoryBytesOf is this large.
   uint64_t needed_memory_bytes = 0;
-  uint64_t fence = 0;  // See Replicator::SetFence.
+  uint64_t fence = 0;  // See PairControl::SetFence.
   Trace trace;         // Null: the sender is not traced, or the message has no entries.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
   std::string reached_at;
@@ -123,12 +123,12 @@ enum class Refusal {
   kClock,
   kInvalid,
   // A full Sync or a long catch-up by another member comes first, to the receiver or the sender. Or the
-  // receiver is in sync; see Replicator::RequireWholeEvents.
+  // receiver is in sync; see PairControl::RequireWholeEvents.
   kBusy,
   kRemoved,       // The sender was removed, and its disk is not a new one.
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
   kNotAMember,    // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
-  kOtherFence,    // Only one of the two nodes knows of the latest election; see Replicator::SetFence.
+  kOtherFence,    // Only one of the two nodes knows of the latest election; see PairControl::SetFence.
 };
 
 // For people: how a node returns with a new disk.

@@ -4,6 +4,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECEIVER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECEIVER_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -91,6 +92,10 @@ class Receiver {
   bool IsBusyFor(const SyncMessage& message, uint64_t now_ms) const;
 
   void LinkDown(LinkId link, uint64_t now_ms);
+  // The highest frame of a large message since the node last merged entries. A change shows progress.
+  uint64_t furthest_frame() const { return furthest_frame_; }
+  void NoteFrame(uint64_t frame) { furthest_frame_ = std::max(furthest_frame_, frame); }
+  void ResetFurthestFrame() { furthest_frame_ = 0; }
 
   // Returns how far the sender's unfinished catch-up has come, for the answers to the sender.
   VersionVector ProgressOf(const std::string& node_id, uint64_t boot_id) const;
@@ -137,6 +142,7 @@ class Receiver {
   std::map<std::string, SenderState> senders_;  // By node id.
   std::map<std::string, Newest> newest_;        // By node id.
   std::map<LinkId, KeptRequests> kept_requests_;
+  uint64_t furthest_frame_ = 0;
 
   // Of the present group.
   std::vector<OutgoingAnswer> rejections_;

@@ -24,13 +24,14 @@ class FollowerTest : public ::testing::Test {
     for (const auto node : {kA, kB, kC}) EXPECT_TRUE(cluster_.Start(node).ok());
     Replicate();
     SetStateOfB(FollowerState::kInSync);
-    cluster_.Run(
-        kB, [&](Replicator* replicator) { replicator->RequireWholeEvents(cluster_.replicator(kA).me()); });
+    cluster_.Run(kB, [&](Replicator* replicator) {
+      replicator->pair()->RequireWholeEvents(cluster_.replicator(kA).me());
+    });
     cluster_.Pause(kC);
   }
 
   void SetStateOfB(FollowerState state) {
-    cluster_.Run(kA, [&](Replicator* replicator) { replicator->SetFollowerState(0, state); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->pair()->SetFollowerState(0, state); });
   }
   void Write(int events, uint64_t bytes) {
     for (int i = 0; i < events; ++i) {
@@ -59,7 +60,7 @@ class FollowerTest : public ::testing::Test {
 // Otherwise a link that always breaks in the middle of a large event would hold up all writes for good.
 TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
   const auto furthest_after = [&](uint64_t frame) {
-    cluster_.Run(kA, [&](Replicator* replicator) { replicator->ReceiveReceipt(0, frame); });
+    cluster_.Run(kA, [&](Replicator* replicator) { replicator->exchange()->ReceiveReceipt(0, frame); });
     return cluster_.replicator(kA).peers()[0].furthest_frame();
   };
   EXPECT_EQ(furthest_after(5), 5u);
@@ -109,7 +110,7 @@ TEST_F(FollowerTest, TakesACatchUpOnlyAfterItHasLearnedOfItsDrop) {
   Replicate();
   EXPECT_EQ(KeysAt(kB), 0);
 
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->RequireWholeEvents(std::nullopt); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->RequireWholeEvents(std::nullopt); });
   Replicate();
   EXPECT_EQ(KeysAt(kB), written_);
 }

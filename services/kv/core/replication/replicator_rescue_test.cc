@@ -103,7 +103,7 @@ TEST_F(ReplicatorRescueTest, ChangesNothingIfAClientWritesBetweenTwoParts) {
 
 TEST_F(ReplicatorRescueTest, AnInterruptedRescueBeginsAgainAndEachPartMayBeRepeated) {
   EXPECT_EQ(Send(FirstPart()), "held");
-  cluster_.Advance(RescueBuffer::kIdleMsMax);
+  cluster_.Advance(Rescuer::kIdleMsMax);
   Settle();
   EXPECT_EQ(Send(EmptyEnd()), reasons::kRescueInterrupted);
   for (int attempt = 0; attempt < 2; ++attempt) EXPECT_EQ(Send(FirstPart()), "held");
@@ -130,16 +130,16 @@ TEST_F(ReplicatorRescueTest, ASecondStoreIsTooLateAfterTheFirstOne) {
 }
 
 TEST_F(ReplicatorRescueTest, AWriteCountsUnlessItsClientCanGetNoReply) {
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
   Write(kB, "unconfirmed", testing::PutText("1"));
   EXPECT_EQ(Send(whole_), reasons::kRescueTooLate);
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->DiscountUnconfirmed(); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->DiscountUnconfirmed(); });
   EXPECT_EQ(Send(FirstPart()), "held");
 
   Write(kB, "confirmed", testing::PutText("1"));
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->Confirm(UINT64_MAX); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->Confirm(UINT64_MAX); });
   Write(kB, "unconfirmed", testing::PutText("2"));
-  cluster_.Run(kB, [](Replicator* replicator) { replicator->DiscountUnconfirmed(); });
+  cluster_.Run(kB, [](Replicator* replicator) { replicator->pair()->DiscountUnconfirmed(); });
   EXPECT_EQ(Send(EmptyEnd()), reasons::kRescueTooLate);
 }
 

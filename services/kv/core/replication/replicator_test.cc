@@ -158,7 +158,7 @@ TEST_F(ReplicatorAcksTest, EndReplicaWaitsAnswersAllWaitingWrites) {
   Isolate(0);
   Propose(0, Put(1, "x", 2));
   EXPECT_FALSE(replies_.Has(1));
-  cluster_.Run(0, [](Replicator* replicator) { replicator->EndReplicaWaits(); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->control()->EndReplicaWaits(); });
   ASSERT_TRUE(replies_.Has(1));
   EXPECT_EQ(ErrorReason(replies_.by_id.at(1).status()), "REPLICAS_PENDING");
 }
@@ -369,9 +369,9 @@ TEST_F(ReplicatorTest, RejectsAnswersWithInvalidOrigins) {
   valid.clock.origin = cluster_.replicator(1).me();
   const auto state_after = [&](const SyncAnswer& answer) {
     cluster_.Run(0, [&](Replicator* replicator) {
-      replicator->LinkDown(0, "");
-      replicator->LinkUp(0);
-      replicator->ReceiveAnswer(0, answer);
+      replicator->exchange()->LinkDown(0, "");
+      replicator->exchange()->LinkUp(0);
+      replicator->exchange()->ReceiveAnswer(0, answer);
     });
     return cluster_.replicator(0).peers()[0].link().state();
   };
@@ -496,7 +496,7 @@ TEST(ReplicatorUrgencyTest, IsUrgentOnlyAtTheStartAndEndAndForIncarnationsAndReq
     });
   };
   for (int i = 0; i < 10; ++i) write();
-  cluster.Run(0, [](Replicator* replicator) { replicator->ReserveClock(uint64_t{1} << 30); });
+  cluster.Run(0, [](Replicator* replicator) { replicator->control()->ReserveClock(uint64_t{1} << 30); });
   for (int i = 0; i < 10; ++i) write();
   cluster.Crash(0, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster.Start(0).ok());
@@ -589,7 +589,7 @@ TEST_F(ReplicatorTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   Settle();
   const auto sound = VersionReader(&cluster_.disk(0)).Get("sound").value();
   EXPECT_FALSE(sound && sound->value) << "the expired value must be a tombstone or gone";
-  EXPECT_GT(cluster_.replicator(0).NextTimeoutMs(), 0u) << "no work must be left";
+  EXPECT_GT(cluster_.NextTimeoutMs(0), 0u) << "no work must be left";
 }
 
 // Otherwise the driver would run one group after the other until there is space again.
@@ -608,9 +608,9 @@ TEST_F(ReplicatorTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   cluster_.Advance(250);
   cluster_.Run(
       0, [](Replicator* replicator) { replicator->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
-  EXPECT_GT(cluster_.replicator(0).NextTimeoutMs(), 0u);
+  EXPECT_GT(cluster_.NextTimeoutMs(0), 0u);
   cluster_.Run(0, [](Replicator* replicator) { replicator->RefuseWrites(std::nullopt); });
-  EXPECT_EQ(cluster_.replicator(0).NextTimeoutMs(), 0u) << "the next group continues";
+  EXPECT_EQ(cluster_.NextTimeoutMs(0), 0u) << "the next group continues";
 }
 
 // A peer must get the same version in a live push as later from the store.
@@ -641,12 +641,12 @@ TEST_F(ReplicatorTest, LastWritesContainsOnlyCountersOfWrites) {
   const uint64_t write = recorder_.last_reply->version.counter;
   for (testing::NodeIndex node = 0; node < 2; ++node) {
     ASSERT_GT(cluster_.replicator(node).version_vector().At(b), write);
-    EXPECT_EQ(cluster_.replicator(node).LastWrites(), (VersionVector{{a, write}}));
+    EXPECT_EQ(cluster_.replicator(node).data().LastWrites(), (VersionVector{{a, write}}));
   }
   // After a restart, the stored version vector is used for earlier writes.
   cluster_.Stop(0);
   ASSERT_TRUE(cluster_.Start(0).ok());
-  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replicator(0).LastWrites()));
+  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replicator(0).data().LastWrites()));
 }
 
 class TombstoneRetentionTest : public ReplicatorTest {

@@ -77,7 +77,7 @@ class ReplicatorTraceTest : public ::testing::Test {
   }
 
   void StartTrace(NodeIndex node) {
-    cluster_.Run(node, [](Replicator* replicator) { replicator->StartTrace(); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->control()->SetTracing(true); });
   }
   void StartTraces() {
     for (NodeIndex node = 0; node < 3; ++node) StartTrace(node);
@@ -186,7 +186,7 @@ TEST_F(ReplicatorTraceTest, UntracedReplicatorsRecordNoEventsAndSendNoVectorCloc
   for (NodeIndex node = 0; node < 3; ++node) EXPECT_TRUE(trace_.PointsOf(node).empty());
   StartTraces();
   Settle();
-  cluster_.Run(0, [](Replicator* replicator) { replicator->StopTrace(); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->control()->SetTracing(false); });
   trace_.Clear();
   cluster_.wire().clear();
   Put(0, "x", "2");

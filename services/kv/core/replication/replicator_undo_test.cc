@@ -25,12 +25,12 @@ class UndoTest : public testing::ReplicatorTest {
   explicit UndoTest(const testing::Tuning& tuning = {}) : ReplicatorTest(tuning, Shape::kPair) {
     SetFence(kA, 1);
     SetFence(kB, 1);
-    cluster_.Run(kA, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
     Settle();
   }
 
   void SetFence(testing::NodeIndex node, uint64_t fence) {
-    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetFence(fence); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->pair()->SetFence(fence); });
   }
   void Write(testing::NodeIndex node, std::string key, Action action, bool is_undoable = true) {
     Proposal proposal;
@@ -46,11 +46,11 @@ class UndoTest : public testing::ReplicatorTest {
   size_t UndoAndRejoin() {
     absl::StatusOr<size_t> keys;
     cluster_.Run(kA, [&](Replicator* replicator) {
-      keys = replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me()));
-      replicator->SetFence(2);
+      keys = replicator->pair()->Undo(cluster_.replicator(kB).version_vector().At(replicator->view().me()));
+      replicator->pair()->SetFence(2);
     });
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
-    EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
+    EXPECT_FALSE(cluster_.replicator(kA).data().HasUnconfirmed());
     EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo/", "undo0")->Valid());
     Settle();
     EXPECT_TRUE(cluster_.replicator(kA).Converged());
@@ -103,7 +103,7 @@ class RetryTest : public UndoTest {
     return absl::StrCat(result.sum.value(), result.replayed ? "*" : "");
   }
   void ConfirmAll() {
-    cluster_.Run(kA, [](Replicator* replicator) { replicator->Confirm(UINT64_MAX); });
+    cluster_.Run(kA, [](Replicator* replicator) { replicator->pair()->Confirm(UINT64_MAX); });
   }
 };
 
@@ -180,7 +180,7 @@ TEST_F(RetryTest, WritesThatShowTheirVersionsShareNoEvent) {
   Timestamp first;
   cluster_.Run(kA, [&](Replicator* replicator) {
     for (const char* const name : {"a", "b"}) {
-      first = {replicator->version_vector().At(replicator->me()), replicator->me()};
+      first = {replicator->view().version_vector().At(replicator->view().me()), replicator->view().me()};
       replicator->Propose(Request("", "set", action::ChangeFields{{Value::Kind::kSet, {{name, Value()}}}}));
     }
   });
@@ -259,7 +259,7 @@ TEST_F(OutcomeTest, AFirstAttemptThatFailsStaysARead) {
   Put(kA, "lock", "taken");
   ConfirmAll();
   EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "CONDITION_FAILED");
-  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.replicator(kA).data().HasUnconfirmed());
   Write(kA, "lock", action::Delete());
   EXPECT_EQ(ReasonAt(kA, Take("id", /*is_retry=*/false)), "");
 }
@@ -271,7 +271,7 @@ TEST_F(OutcomeTest, AnUndoForgetsAnOutcomeThatThePeerLacksAndACatchUpBringsAFina
   EXPECT_EQ(ReasonAt(kA, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
   ConfirmAll();
   EXPECT_EQ(ReasonAt(kA, Take("undone", /*is_retry=*/true)), "CONDITION_FAILED");
-  EXPECT_TRUE(cluster_.replicator(kA).HasUnconfirmed());
+  EXPECT_TRUE(cluster_.replicator(kA).data().HasUnconfirmed());
   Write(kB, "lock", action::Delete());
   EXPECT_EQ(UndoAndRejoin(), 0u);
   EXPECT_EQ(ReasonAt(kB, Take("final", /*is_retry=*/true)), "CONDITION_FAILED");
@@ -332,7 +332,7 @@ TEST_F(OutcomeTest, NoWriteOfAStreamRunsAfterARefusedOne) {
 class PairExpiryTest : public RetryTest {
  protected:
   void SetDuty(testing::NodeIndex node, ExpiryDuty duty) {
-    cluster_.Run(node, [&](Replicator* replicator) { replicator->SetExpiryDuty(duty); });
+    cluster_.Run(node, [&](Replicator* replicator) { replicator->pair()->SetExpiryDuty(duty); });
   }
   // Nothing has expired before.
   void PassExpiries() {
@@ -353,7 +353,7 @@ TEST_F(PairExpiryTest, OnlyThePrimaryRemovesExpiredAndEmptiedKeysWhicheverNodeHa
   SetDuty(kA, ExpiryDuty::kAll);
   Settle();
   EXPECT_EQ(ValuesAt(kB), Values());
-  EXPECT_TRUE(cluster_.replicator(kA).HasUnconfirmed());
+  EXPECT_TRUE(cluster_.replicator(kA).data().HasUnconfirmed());
 }
 
 TEST_F(PairExpiryTest, TheUndoLogHoldsOnlyAFewRemovedValues) {
@@ -364,7 +364,7 @@ TEST_F(PairExpiryTest, TheUndoLogHoldsOnlyAFewRemovedValues) {
   PassExpiries();
   for (const size_t left : {6, 2, 0}) {
     EXPECT_EQ(ValuesAt(kA).size(), left);
-    EXPECT_GT(cluster_.replicator(kA).NextTimeoutMs(), 0u);
+    EXPECT_GT(cluster_.NextTimeoutMs(kA), 0u);
     ConfirmAll();
     Settle();
   }
@@ -481,7 +481,7 @@ TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
   }
   cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(deletion); });
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
-  EXPECT_FALSE(cluster_.replicator(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.replicator(kA).data().HasUnconfirmed());
 }
 
 TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
@@ -520,10 +520,12 @@ class LargeUndoTest : public UndoTest {
     for (const auto& [key, text] : kept_) Write(kA, key, action::Delete());
     Put(kA, "new", "lost");
     cluster_.Run(kA, [&](Replicator* replicator) {
-      EXPECT_EQ(replicator->Undo(cluster_.replicator(kB).version_vector().At(replicator->me())).value_or(0),
+      EXPECT_EQ(replicator->pair()
+                    ->Undo(cluster_.replicator(kB).version_vector().At(replicator->view().me()))
+                    .value_or(0),
                 6u);
-      replicator->SetFence(2);
-      replicator->Confirm(UINT64_MAX);
+      replicator->pair()->SetFence(2);
+      replicator->pair()->Confirm(UINT64_MAX);
     });
   }
 
@@ -556,11 +558,11 @@ TEST_F(LargeUndoTest, TakesSeveralCommitsAndServesNoClientMeanwhile) {
 // The node restarts without a fence, so only the undo keeps the writes from B.
 TEST_F(LargeUndoTest, ContinuesAfterEachCrash) {
   int crashes = 0;
-  for (; cluster_.replicator(kA).IsUndoing(); ++crashes) {
+  for (; cluster_.replicator(kA).data().IsUndoing(); ++crashes) {
     ASSERT_LT(crashes, 6);
     cluster_.Crash(kA, testing::Notice::kAtOnce);
     ASSERT_TRUE(cluster_.Start(kA).ok());
-    ASSERT_TRUE(cluster_.replicator(kA).IsUndoing());
+    ASSERT_TRUE(cluster_.replicator(kA).data().IsUndoing());
     const Values before = ValuesAt(kA);
     for (int group = 0; group < 100 && ValuesAt(kA) == before; ++group) {
       cluster_.Advance(250);
@@ -577,7 +579,9 @@ class OwedWritesTest : public UndoTest {
   OwedWritesTest() {
     Put(kA, "confirmed", "1");
     Settle();
-    cluster_.Run(kA, [](Replicator* replicator) { replicator->Confirm(replicator->last_written_counter()); });
+    cluster_.Run(kA, [](Replicator* replicator) {
+      replicator->pair()->Confirm(replicator->view().last_written_counter());
+    });
     Settle();
     SetFence(kB, 2);
   }
@@ -591,8 +595,8 @@ class OwedWritesTest : public UndoTest {
   }
   void ServeAlone() {
     cluster_.Run(kA, [](Replicator* replicator) {
-      replicator->LogUndoableWrites(false);
-      replicator->Confirm(UINT64_MAX);
+      replicator->pair()->LogUndoableWrites(false);
+      replicator->pair()->Confirm(UINT64_MAX);
     });
   }
 };
@@ -617,7 +621,7 @@ TEST_F(OwedWritesTest, AnUnconfirmedWriteIsOwedOnceItsNodeServesAlone) {
 
 TEST_F(OwedWritesTest, AWriteInTheUndoLogIsOwedToAPeerThatMayHaveConfirmedAndLostIt) {
   Put(kA, "unconfirmed", "1");
-  const Replicator& b = cluster_.replicator(kB);
+  const ReplicatorView& b = cluster_.replicator(kB);
   EXPECT_FALSE(Owed().AreHeldBy({"B", b.me().incarnation + 1}, b.version_vector()));
 }
 
@@ -656,7 +660,7 @@ TEST_F(UndoTest, EachUndoLeavesOnlyItsFirstValuesInTheLedger) {
       proposal.operations.emplace_back(absl::StrCat(prefix, i), testing::PutText("v"));
     proposal.is_undoable = true;
     cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
-    cluster_.Run(kA, [&](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value(), keys); });
+    cluster_.Run(kA, [&](Replicator* replicator) { EXPECT_EQ(replicator->pair()->Undo(0).value(), keys); });
   };
   undo_puts("many", entries_max + 500, 2);
   EXPECT_EQ(ValuesAt(kA), Values());

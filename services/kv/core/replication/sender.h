@@ -68,7 +68,8 @@ class Sender {
   void Revise(KeyedVersion write);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
-  // As Replicator::IsCongested.
+  // Whether a follower is so far behind that the writes of all clients should wait. Otherwise it would need a
+  // catch-up, and could not stay in sync.
   bool IsCongested() const;
   void PushWrites(bool is_awaited);
 

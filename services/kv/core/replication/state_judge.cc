@@ -9,7 +9,7 @@
 
 namespace lamppost::kv {
 
-StateJudge::StateJudge(const Replicator* replicator, uint64_t now_ms)
+StateJudge::StateJudge(const ReplicatorView* replicator, uint64_t now_ms)
     : replicator_(*replicator), now_ms_(now_ms) {
   for (PeerIndex i = 0; i < replicator_.peers().size(); ++i) goals_[i] = {now_ms, now_ms};
 }
@@ -117,7 +117,7 @@ bool StateJudge::HasBetterPeer() const {
 std::optional<NodeState> StateJudge::WhyUnready() const {
   if (replicator_.local_state().removed) return NodeState::kRemoved;
   // A node without peers decides before it handles its first write.
-  if (!replicator_.IsIncarnationDecided() && replicator_.member_count() > 1)
+  if (!replicator_.IsIncarnationDecided() && replicator_.members().count() > 1)
     return NodeState::kDecidingIncarnation;
   if (replicator_.readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
   if (replicator_.IsFilling()) return NodeState::kFilling;

@@ -17,7 +17,7 @@
 
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/node_state.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -31,7 +31,7 @@ class StateJudge {
   static constexpr uint64_t kStallMs = 45'000;
 
   // The replicator must outlive the judge.
-  StateJudge(const Replicator* replicator, uint64_t now_ms);
+  StateJudge(const ReplicatorView* replicator, uint64_t now_ms);
 
   // The store counts as damaged from the next Update on.
   void ReportDamage() { is_damaged_ = true; }
@@ -58,7 +58,7 @@ class StateJudge {
   std::optional<NodeState> WhyUnready() const;
   std::optional<NodeState> WhyImpaired(bool is_behind) const;
 
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   uint64_t now_ms_;
   std::map<PeerIndex, Goal> goals_;
   uint64_t furthest_frame_ = 0;  // As in Replicator, at the latest Update.

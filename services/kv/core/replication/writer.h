@@ -71,7 +71,7 @@ class Writer {
   // DATA_LOSS: the version is unreadable.
   absl::Status ReadForResult(const Operation& operation, WriteResult* result);
 
-  // The writes of a primary; see Replicator::Undo.
+  // The writes of a primary; see Undoer.
   bool logs_undoable() const { return logs_undoable_; }
   void LogUndoableWrites(bool is_on) { logs_undoable_ = is_on; }
   uint64_t last_written_counter() const { return last_written_counter_; }

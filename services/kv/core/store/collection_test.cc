@@ -193,13 +193,13 @@ TEST_F(CollectionTest, TheSweepWaitsUntilADeletionCanNoLongerBeUndone) {
   Transact(0, {AddMembers(0, kLarge)});
   Settle();
   cluster_.Pause(0);
-  cluster_.Run(0, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
   Transact(0, {[](Transaction* t) {
              t->Copy("k", "renamed");
              t->Delete("k");
            }});
   Settle();
-  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 2u); });
+  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->pair()->Undo(0).value_or(0), 2u); });
   EXPECT_EQ(SizeAt(0), uint64_t{kLarge});
   EXPECT_EQ(Shown(0, "renamed"), "absent");
   cluster_.MendAll();
@@ -304,11 +304,12 @@ TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
   Settle();
   std::vector<uint64_t> received_sizes;
   cluster_.Run(1, [&](Replicator* replicator) {
-    replicator->ObserveMerges([&](const std::string& key, const auto&, const Version& version) {
+    const auto on_merge = [&](const std::string& key, const auto&, const Version& version) {
       if (key == "k") received_sizes.push_back(AmendmentsOf(version).size);
-    });
+    };
+    replicator->Observe(nullptr, on_merge, nullptr);
   });
-  cluster_.Run(0, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->control()->SetKeyEvents(true); });
   Transact(0, {pop, push("d"), push("e"), fail, pop, push("f")});
   ExpectConverged();
   EXPECT_EQ(received_sizes, std::vector<uint64_t>{4});
@@ -319,9 +320,9 @@ TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
   Read(1, check);
 
   cluster_.Pause(0);
-  cluster_.Run(0, [](Replicator* replicator) { replicator->LogUndoableWrites(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->pair()->LogUndoableWrites(true); });
   Transact(0, {pop, push("g"), pop});
-  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->Undo(0).value_or(0), 1u); });
+  cluster_.Run(0, [](Replicator* replicator) { EXPECT_EQ(replicator->pair()->Undo(0).value_or(0), 1u); });
   Read(0, check);
 }
 

@@ -49,7 +49,7 @@ struct Proposal {
   // by the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
   // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see
-  // Replicator::Undo. Consecutive such proposals of a group may share one event.
+  // Undoer. Consecutive such proposals of a group may share one event.
   bool is_undoable = false;
   // Its client learns the version, and may use it in a condition. So the write shares no event.
   bool shows_version = false;

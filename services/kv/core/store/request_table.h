@@ -1,6 +1,6 @@
 // Recent request ids with their results, so that each id has one answer, and its write is applied once.
 //
-// A write without an effect has a record only if a further attempt could do harm; see Replicator::WriteNow.
+// A write without an effect has a record only if a further attempt could do harm; see Proposer::WriteNow.
 // No record holds a key or a value.
 //
 // Bounded: beyond `entries_max`, an old id is dropped, and a later retry of it counts as a new write. The

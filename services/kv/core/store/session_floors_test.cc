@@ -120,7 +120,7 @@ TEST(AgedClusterTest, SessionsStayShortAfterTwelveLostDisks) {
   testing::Cluster& cluster = aging.cluster();
   for (size_t lost = 1; lost <= 12; ++lost) {
     aging.LoseDisk(lost % kNodes);
-    const Replicator& replicator = cluster.replicator(0);
+    const ReplicatorView& replicator = cluster.replicator(0);
     EXPECT_LT(replicator.floors().Shorten(replicator.version_vector()).size(),
               kNodes + ReplicatorOptions().floor_entries_min)
         << "after " << lost << " lost disks";

@@ -141,7 +141,7 @@ TEST_F(TakeTest, IsOneDeletionForSubscribersAtEachNode) {
            }});
   Settle();
   for (const testing::NodeIndex node : {0, 1})
-    cluster_.Run(node, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
+    cluster_.Run(node, [](Replicator* replicator) { replicator->control()->SetKeyEvents(true); });
   Transact(0, {[](Transaction* t) {
              ReadJobs(t, 3);
              t->Delete("q");
@@ -165,7 +165,7 @@ TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
              ASSERT_TRUE(t->Increment("count", 1).ok());
              for (const char* key : {"deleted", "renewed"}) t->SetExpiry(key, 3 * kHourMs);
            }});
-  cluster_.Run(0, [](Replicator* replicator) { replicator->key_changes()->set_has_events(true); });
+  cluster_.Run(0, [](Replicator* replicator) { replicator->control()->SetKeyEvents(true); });
   Settle();
   std::erase_if(recorder_.key_events, [](const auto& event) { return event.first == "other"; });
   const testing::Recorder::KeyEvents expected = {{"count", KeyEvent::Kind::kIncremented},

@@ -34,6 +34,14 @@ absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(c
   return absl::OkStatus();
 }
 
+// An undo restores a key as it was before its first write above the counter, unless a final write follows.
+enum class UndoEffect { kNone, kRestoresKey, kKeepsKey };
+UndoEffect EffectOnUndo(const UndoEntry& entry, uint64_t counter) {
+  if (entry.kind == UndoLog::kFinalWrite) return UndoEffect::kKeepsKey;
+  return entry.kind == UndoLog::kWrite && entry.counter > counter ? UndoEffect::kRestoresKey
+                                                                  : UndoEffect::kNone;
+}
+
 std::string UndoKey(uint64_t number) {
   std::string key(kUndoKeyPrefix);
   PutBigEndian64(number, &key);
@@ -46,8 +54,9 @@ std::map<std::string, std::string> UndoLog::EarlierRecords(const std::map<std::s
                                                            uint64_t counter) {
   std::map<std::string, std::string> earlier;
   const auto visit = [&](const UndoEntry& entry) {
-    if (entry.kind == kWrite && entry.counter > counter) earlier.emplace(entry.key, entry.version);
-    if (entry.kind == kFinalWrite) earlier.erase(std::string(entry.key));
+    const UndoEffect effect = EffectOnUndo(entry, counter);
+    if (effect == UndoEffect::kRestoresKey) earlier.emplace(entry.key, entry.version);
+    if (effect == UndoEffect::kKeepsKey) earlier.erase(std::string(entry.key));
   };
   for (const auto& [key, record] : records) ForEachUndoEntry(record, visit).IgnoreError();
   return earlier;
@@ -189,14 +198,15 @@ absl::StatusOr<std::deque<UndoLog::PlannedStep>> UndoLog::Plan(
     return ForEachUndoEntry(*record, [&](const UndoEntry& entry) {
       const size_t offset = entry.version.empty() ? 0 : entry.version.data() - record->data();
       const Extent extent = {number, offset, entry.version.size()};
+      const UndoEffect effect = EffectOnUndo(entry, counter);
       const auto it = step_of.find(entry.key);
       if (it == step_of.end()) {
-        if (entry.kind != kWrite || entry.counter <= counter) return;
+        if (effect != UndoEffect::kRestoresKey) return;
         steps.push_back({std::string(entry.key), extent});
         step_of.emplace(steps.back().key, &steps.back());
       } else if (entry.kind == kReceived) {
         it->second->received.push_back(extent);
-      } else if (entry.kind == kFinalWrite) {
+      } else if (effect == UndoEffect::kKeepsKey) {
         step_of.extract(it).mapped()->key.clear();
       }
     });

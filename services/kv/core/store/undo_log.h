@@ -32,6 +32,24 @@
 
 namespace lamppost::kv {
 
+// The node that has served in place of a former primary, the *writer*.
+struct Successor {
+  bool has_witness = false;         // It serves by the grant of a witness, and not of its timer.
+  bool knows_writer = true;         // It has ever had data of the writer's node.
+  bool has_confirmed = false;       // It is the incarnation that has confirmed the writer's writes.
+  bool has_partial_writes = false;  // It has some of them from an interrupted catch-up.
+};
+
+// Whether the writer's logged writes that the successor lacks are taken back. Otherwise they merge.
+//
+// A witness grants a claim only to a node that has all acknowledged writes, and no part of a transaction,
+// unless an operator forces it. A timer grants it to any node. Suppose that the writer has crashed with
+// acknowledged writes still in its log, and that the successor has started from a backup. An undo would lose
+// those writes. With partial writes, half of a transaction would stay.
+inline bool IsUndoSafe(const Successor& node) {
+  return node.has_witness ? node.knows_writer : node.has_confirmed && !node.has_partial_writes;
+}
+
 class UndoLog {
  public:
   enum EntryKind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2, kOutcome = 3 };

@@ -4,6 +4,7 @@
 
 #include "services/common/check.h"
 #include "services/kv/core/replication/random.h"
+#include "services/kv/core/testing/node_internals.h"
 
 namespace lamppost::kv::testing {
 
@@ -72,8 +73,8 @@ absl::Status Cluster::Start(NodeIndex index) {
   auto raw = RawNode::Open(std::move(options), node.disk.get());
   if (!raw.ok()) return raw.status();
   node.raw = *std::move(raw);
-  node.replicator = node.raw->replicator_.get();
-  Advance(node.replicator->StartDelayMs(WallMs(index) * 1000));
+  node.replicator = NodeInternals::ReplicatorOf(node.raw.get());
+  Advance(replicator(index).StartDelayMs(WallMs(index) * 1000));
   node.raw->Start({.now_us = [this] { return now_ms_ * 1000; }});
   Run(index, [](Replicator*) {});  // The first group reserves counters.
   // If the other nodes have not noticed the end of the previous process yet, they do so now.
@@ -138,7 +139,7 @@ void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
 void Cluster::RunUntilIdle(NodeIndex index) {
   do {
     Run(index, [](Replicator*) {});
-  } while (IsUp(index) && replicator(index).NextTimeoutMs() == 0);
+  } while (IsUp(index) && NextTimeoutMs(index) == 0);
 }
 
 bool Cluster::Follow(NodeIndex index, uint64_t remote) {
@@ -169,7 +170,7 @@ void Cluster::Receive(NodeIndex index, const std::vector<Packet>& packets, Crash
         observer_->OnReceiving(*packet);
         replicator->Receive(packet->link, std::get<SyncMessage>(packet->body));
       } else if (const auto peer = PeerOf(index, packet->from)) {
-        replicator->ReceiveAnswer(*peer, std::get<SyncAnswer>(packet->body));
+        replicator->exchange()->ReceiveAnswer(*peer, std::get<SyncAnswer>(packet->body));
       }
     }
   };
@@ -215,7 +216,7 @@ void Cluster::Send(Packet packet) {
 
 void Cluster::SendAll(NodeIndex index, const Output& output) {
   for (const OutgoingMessage& outgoing : output.messages) {
-    const NodeIndex to = Find(nodes_[index].replicator->peers()[outgoing.peer].address());
+    const NodeIndex to = Find(replicator(index).peers()[outgoing.peer].address());
     const auto link = links_.find({index, to});
     if (link == links_.end()) continue;
     Send({index, to, link->second, outgoing.message});
@@ -244,7 +245,7 @@ void Cluster::OpenLink(NodeIndex from, NodeIndex to) {
   if (IsCut(from, to) || IsCut(to, from)) return;
   opener_[next_link_] = from;
   links_[{from, to}] = next_link_++;
-  Run(from, [&](Replicator* replicator) { replicator->LinkUp(*peer); });
+  Run(from, [&](Replicator* replicator) { replicator->exchange()->LinkUp(*peer); });
 }
 
 void Cluster::CloseLink(NodeIndex from, NodeIndex to) {
@@ -253,8 +254,10 @@ void Cluster::CloseLink(NodeIndex from, NodeIndex to) {
   const LinkId link = it->second;
   links_.erase(it);
   const std::optional<PeerIndex> peer = PeerOf(from, to);
-  if (peer) Run(from, [&](Replicator* replicator) { replicator->LinkDown(*peer, "the connection is lost"); });
-  Run(to, [&](Replicator* replicator) { replicator->InboundDown(link); });
+  if (peer)
+    Run(from,
+        [&](Replicator* replicator) { replicator->exchange()->LinkDown(*peer, "the connection is lost"); });
+  Run(to, [&](Replicator* replicator) { replicator->exchange()->InboundDown(link); });
 }
 
 void Cluster::Disconnect(NodeIndex a, NodeIndex b) {

@@ -130,7 +130,8 @@ class Cluster {
 
   // Processes. Start connects the node to all others that are up. Its errors are those of Replicator::Open.
   bool IsUp(NodeIndex node) const { return nodes_[node].replicator != nullptr; }
-  const Replicator& replicator(NodeIndex node) const { return *nodes_[node].replicator; }
+  const ReplicatorView& replicator(NodeIndex node) const { return nodes_[node].replicator->view(); }
+  uint64_t NextTimeoutMs(NodeIndex node) const { return nodes_[node].replicator->NextTimeoutMs(); }
   uint64_t counter(NodeIndex node) const { return nodes_[node].replicator->clock()->now(); }
   absl::Status Start(NodeIndex node);
   void Crash(NodeIndex node, Notice notice);

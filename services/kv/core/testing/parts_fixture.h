@@ -7,14 +7,7 @@
 #include <utility>
 
 #include "gtest/gtest.h"
-#include "services/kv/core/replication/data_set.h"
-#include "services/kv/core/replication/garbage_collector.h"
-#include "services/kv/core/replication/group.h"
-#include "services/kv/core/replication/local_node.h"
-#include "services/kv/core/replication/membership.h"
-#include "services/kv/core/replication/merger.h"
-#include "services/kv/core/replication/replicator_options.h"
-#include "services/kv/core/replication/writer.h"
+#include "services/kv/core/replication/parts.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/samples.h"
 #include "services/storage/testing/memory_storage.h"
@@ -76,13 +69,14 @@ class PartsTest : public ::testing::Test {
     return options;
   }();
   MemoryStorage storage_;
-  Group group_;
-  LocalNode node_{options_, &group_};
-  DataSet data_{options_, &storage_, &node_, &group_};
-  GarbageCollector collector_{options_, &storage_, &data_, &node_, &group_};
-  Writer writer_{&storage_, &data_, &collector_, &node_, &group_};
-  Merger merger_{&storage_, &data_, &collector_, &node_, &group_};
-  Membership members_{options_, &node_.state(), &data_, &group_};
+  Parts parts_{options_, &storage_};
+  Group& group_ = parts_.group;
+  LocalNode& node_ = parts_.node;
+  DataSet& data_ = parts_.data;
+  GarbageCollector& collector_ = parts_.collector;
+  Writer& writer_ = parts_.writer;
+  Merger& merger_ = parts_.merger;
+  Membership& members_ = parts_.members;
 };
 
 }  // namespace lamppost::kv::testing

@@ -466,8 +466,9 @@ bool Script::Members(const Words& words) {
   const Removal removal = words.size() > 4 && words[4] == "force" ? Removal::kForced : Removal::kIfAway;
   absl::Status refusal;
   cluster().Run(Node(words[2]), [&](Replicator* replicator) {
-    auto proposal = words[1] == "add" ? replicator->members().PlanAddition(named.node_id, named.address)
-                                      : replicator->members().PlanRemoval(named.node_id, removal);
+    auto proposal = words[1] == "add"
+                        ? replicator->view().members().PlanAddition(named.node_id, named.address)
+                        : replicator->view().members().PlanRemoval(named.node_id, removal);
     refusal = proposal.status();
     if (!proposal.ok() || proposal->operations.empty()) return;
     proposal->id = next_proposal_++;
@@ -634,7 +635,7 @@ void Script::TickAll(uint64_t ms) {
 bool Script::IsSettled() const {
   for (NodeIndex node = 0; node < cluster_->size(); ++node) {
     if (!cluster_->IsUp(node)) continue;
-    const Replicator& replicator = cluster_->replicator(node);
+    const ReplicatorView& replicator = cluster_->replicator(node);
     if (!replicator.IsIncarnationDecided()) return false;
     for (const Peer& peer : replicator.peers()) {
       if (!peer.is_retired() && peer.link().state() == LinkState::kDown && IsReachable(node, peer))
@@ -695,7 +696,7 @@ bool Script::Inspect(const Words& words) {
     Print(absl::StrCat(words[1], " is behind the session"));
     return true;
   }
-  if (session_) session_->RaiseAll(cluster().replicator(Node(words[1])).LastWrites());
+  if (session_) session_->RaiseAll(cluster().replicator(Node(words[1])).data().LastWrites());
   const auto contents = Dump(cluster().disk(Node(words[1])), Tombstones::kIncluded);
   const auto it = contents.find(Unescaped(words[2]));
   OnRead(Node(words[1]), Unescaped(words[2]), it == contents.end() ? nullptr : &it->second);

@@ -210,12 +210,12 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
 std::string DescribeNode(const Cluster& cluster, NodeIndex node) {
   const std::string& address = cluster.spec(node).address;
   if (!cluster.IsUp(node)) return absl::StrCat(address, " is down");
-  const Replicator& replicator = cluster.replicator(node);
+  const ReplicatorView& replicator = cluster.replicator(node);
   const State& state = replicator.state();
   std::string text = absl::StrCat(
       address, " ", replicator.IsIncarnationDecided() ? ToString(replicator.me()) : "undecided", " has ",
       Braced(replicator.version_vector()), ", ", state.keys, " keys, ", state.tombstones,
-      " tombstones, stable ", replicator.Stable(), replicator.Converged() ? ", converged" : "");
+      " tombstones, stable ", replicator.members().Stable(), replicator.Converged() ? ", converged" : "");
   if (state.removed) absl::StrAppend(&text, ", removed");
   if (!state.gc_watermark.empty()) absl::StrAppend(&text, ", collected up to ", Braced(state.gc_watermark));
   if (replicator.IsFilling()) {

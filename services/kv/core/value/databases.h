@@ -34,10 +34,8 @@ std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key);
 // The same without the name.
 std::optional<int> DatabaseOf(absl::string_view stored_key);
 
-// The Redis port keeps its own data under keys that ParseStoredKey rejects, so that no Redis client sees
-// them.
+// The Redis port keeps its scripts under a key that ParseStoredKey rejects, so that no Redis client sees it.
 inline constexpr char kScriptsKey[] = "@db0/scripts";
-inline constexpr char kReceiptsKey[] = "@db0/receipts";
 
 // Names of fields and members are text, too. A name that is not UTF-8, or that begins with "@bytes/", is
 // stored as "@bytes/" and the name with the same escapes.

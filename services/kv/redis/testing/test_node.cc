@@ -75,7 +75,7 @@ TestNode::~TestNode() {
 void TestNode::Link(TestNode* a, TestNode* b) {
   a->driver_.Post([a, b](RawNode*) { a->peer_ = &b->driver_; });
   b->driver_.Post([a, b](RawNode*) { b->peer_ = &a->driver_; });
-  for (TestNode* const node : {a, b}) node->driver_.Post([](RawNode* raw) { raw->LinkUp(0); });
+  for (TestNode* const node : {a, b}) node->driver_.Post([](RawNode* raw) { raw->exchange()->LinkUp(0); });
 }
 
 void TestNode::Send(PeerIndex peer, SyncMessage message) {
@@ -89,7 +89,7 @@ void TestNode::Send(PeerIndex peer, SyncMessage message) {
 void TestNode::SendAnswer(const OutgoingAnswer& outgoing) {
   peer_->Post([answer = outgoing.answer](RawNode* node) {
     Follow(node, answer.clock);
-    node->ReceiveAnswer(/*peer=*/0, answer);
+    node->exchange()->ReceiveAnswer(/*peer=*/0, answer);
   });
 }
 

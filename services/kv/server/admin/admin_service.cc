@@ -42,7 +42,7 @@ void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
   }
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));
   const absl::Status refusal = driver->PostToFailover([pending](RawNode* node) {
-    const absl::Status result = node->HandOver(pending->call->request().node_id());
+    const absl::Status result = node->failover_inputs()->HandOver(pending->call->request().node_id());
     if (!result.ok()) return HandOverCall::Fail(std::move(pending->call), result);
     HandOverCall::Answer(std::move(pending->call));
   });
@@ -71,7 +71,7 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
     HandOverCall::Answer(std::move(pending->call));
   };
   refusal = driver->PostToFailover([driver, end](RawNode* node) {
-    const absl::Status result = node->Force();
+    const absl::Status result = node->failover_inputs()->Force();
     result.ok() ? driver->FsyncThen(end) : end(result);
   });
   if (!refusal.ok()) end(refusal);

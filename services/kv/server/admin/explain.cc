@@ -150,16 +150,16 @@ absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request
   return ExplainRivals(store, request.key(), response);
 }
 
-void ExplainStability(const Replicator& replicator, v1::ExplainResponse* response) {
-  response->set_members(static_cast<uint32_t>(replicator.member_count()));
+void ExplainStability(const ReplicatorView& replicator, v1::ExplainResponse* response) {
+  response->set_members(static_cast<uint32_t>(replicator.members().count()));
   if (!response->has_current()) return;
   const Timestamp version = lamppost::FromProto(response->current().version());
   const auto progress = [&](const VersionVector& version_vector) {
     return absl::StrCat("has ", ToString(version.origin), " up to ", version_vector.At(version.origin),
                         " only");
   };
-  if (!replicator.durable_version_vector().Covers(version)) {
-    AddBlocker(replicator.me().node_id, "", progress(replicator.durable_version_vector()), response);
+  if (!replicator.data().durable().Covers(version)) {
+    AddBlocker(replicator.me().node_id, "", progress(replicator.data().durable()), response);
   }
   for (const Peer& peer : replicator.peers()) {
     if (peer.is_retired() || (peer.has_answered() && peer.report().durable_version_vector.Covers(version)))

@@ -6,7 +6,7 @@
 #include "lamppost/kv/v1/admin_service.pb.h"
 #include "lamppost/kv/v1/conflicts.pb.h"
 #include "lamppost/kv/v1/types.pb.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -20,7 +20,7 @@ absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request
                            v1::ExplainResponse* response);
 
 // Fills in which members lack the version that ExplainStored has found. Driver thread only.
-void ExplainStability(const Replicator& replicator, v1::ExplainResponse* response);
+void ExplainStability(const ReplicatorView& replicator, v1::ExplainResponse* response);
 
 }  // namespace lamppost::kv
 

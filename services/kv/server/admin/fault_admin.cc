@@ -71,7 +71,7 @@ absl::Status CheckShape(const v1::LinkFault& message) {
 
 // Checks that this node has a link to the other node, or to the witness.
 absl::Status CheckLink(const RawNode& node, const std::string& to) {
-  const Replicator& replicator = node.replicator();
+  const ReplicatorView& replicator = node.replicator();
   if (to == replicator.me().node_id) {
     return InvalidInput(reasons::kLinkToSelf, absl::StrCat("node ", to, " has no link to itself"));
   }

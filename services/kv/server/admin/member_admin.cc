@@ -191,7 +191,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
       });
 }
 
-void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_unix_ms,
+void FillMembers(const ReplicatorView& replicator, uint64_t now_ms, uint64_t now_unix_ms,
                  v1::ListMembersResponse* response) {
   v1::Member* self = response->add_members();
   self->set_node_id(replicator.me().node_id);

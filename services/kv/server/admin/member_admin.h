@@ -13,7 +13,7 @@
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
 #include "services/common/address.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/server/grpc/call_context.h"
 
@@ -42,7 +42,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
                        absl::Time deadline, std::function<void(absl::StatusOr<NodeIdentity>)> done);
 
 // Lists the members by node id. now_ms: the replicator's time; now_unix_ms: the wall clock.
-void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_unix_ms,
+void FillMembers(const ReplicatorView& replicator, uint64_t now_ms, uint64_t now_unix_ms,
                  v1::ListMembersResponse* response);
 
 struct MemberAdminOptions {

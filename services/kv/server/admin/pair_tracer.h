@@ -51,7 +51,7 @@ class PairTracer {
   void AddChangeOfPair(Notes* notes);
 
   const LamportClock& clock_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const Failover& failover_;
   // As of the latest group.
   std::string primary_;

@@ -33,7 +33,7 @@ absl::Status RefuseSnapshotForNow(const char* reason, absl::string_view why) {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reason, NoSnapshot(why), 250);
 }
 
-absl::Status CheckComplete(const Replicator& replicator, const Driver& driver) {
+absl::Status CheckComplete(const ReplicatorView& replicator, const Driver& driver) {
   const NodeState state = driver.state();
   if (replicator.IsFilling()) return CheckReady(Readiness::kFilling);
   // These nodes may hold writes that exist nowhere else.
@@ -42,19 +42,19 @@ absl::Status CheckComplete(const Replicator& replicator, const Driver& driver) {
   // After a force, the node's data is all that the pair has. That can be nothing, or a part of a copy.
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->witness && pair->witness->is_forced) return absl::OkStatus();
-  VersionVector received = replicator.UnfinishedParts();
+  VersionVector received = replicator.data().PartiallySynced();
   received.RaiseAll(replicator.version_vector());
   // Knowing one peer is not enough, because it may be just as empty.
   std::set<std::string> known = {replicator.options().node_id};
   for (const auto& [origin, counter] : received) {
     if (!replicator.members().IsRemoved(origin.node_id)) known.insert(origin.node_id);
   }
-  if (known.size() >= replicator.member_count() || replicator.Converged()) return absl::OkStatus();
+  if (known.size() >= replicator.members().count() || replicator.Converged()) return absl::OkStatus();
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
                             NoSnapshot("it has never received the data of all peers"), 1000);
 }
 
-absl::Status CheckCondition(v1::SnapshotCondition condition, const Replicator& replicator,
+absl::Status CheckCondition(v1::SnapshotCondition condition, const ReplicatorView& replicator,
                             const Driver& driver) {
   if (condition == v1::SNAPSHOT_CONDITION_NONE) return absl::OkStatus();
   absl::Status status = CheckComplete(replicator, driver);
@@ -73,14 +73,14 @@ absl::Status CheckCondition(v1::SnapshotCondition condition, const Replicator& r
 }
 
 // Whether an undo is running, and will end without the help of an operator.
-bool IsUndoProceeding(const Replicator& replicator) {
-  return replicator.IsUndoing() && replicator.NextTimeoutMs() == 0;
+bool IsUndoProceeding(const ReplicatorView& replicator) {
+  return replicator.data().IsUndoing() && replicator.NextTimeoutMs() == 0;
 }
 
 // Returns how long a call waits from now on for its unconfirmed writes, or nothing if they will be confirmed
 // or undone without the help of an operator or of an absent node. A primary that can do neither stops
 // executing.
-std::optional<absl::Duration> PatienceOf(const Replicator& replicator, const Route& route) {
+std::optional<absl::Duration> PatienceOf(const ReplicatorView& replicator, const Route& route) {
   if (IsUndoProceeding(replicator)) return std::nullopt;
   if (route.kind == Route::Kind::kWait) return kStreamSessionWaitMax;  // So that a client gets the reason.
   if (route.kind == Route::Kind::kRefuse) return absl::ZeroDuration();
@@ -89,7 +89,7 @@ std::optional<absl::Duration> PatienceOf(const Replicator& replicator, const Rou
 
 }  // namespace
 
-absl::Status CheckNotOutdated(const Replicator& replicator, const Driver& driver) {
+absl::Status CheckNotOutdated(const ReplicatorView& replicator, const Driver& driver) {
   if (replicator.local_state().removed) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
                      NoSnapshot("it was removed from the cluster, so its data is old"));
@@ -131,7 +131,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void PostStep() {
     auto call = std::make_shared<QueuedCall>(this);
     node_context_->driver()->PostBetweenGroups(
-        [call](const Replicator& replicator) { std::exchange(call->stream, nullptr)->Step(replicator); });
+        [call](const ReplicatorView& replicator) { std::exchange(call->stream, nullptr)->Step(replicator); });
   }
 
   void Fail(const absl::Status& status) { lifecycle_.Close(status); }
@@ -211,15 +211,16 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   }
 
   // Runs on the driver's thread until the call has a confirmed snapshot. gRPC's threads do the rest.
-  void Step(const Replicator& replicator) {
-    if (taken_ && taken_->undos != replicator.undos()) taken_.reset();
+  void Step(const ReplicatorView& replicator) {
+    if (taken_ && taken_->undos != replicator.undoer().undos()) taken_.reset();
     const bool is_as_is = request_.condition() == v1::SNAPSHOT_CONDITION_NONE;
-    if (!taken_ && !(is_as_is ? IsUndoProceeding(replicator) : replicator.IsUndoing())) {
+    if (!taken_ && !(is_as_is ? IsUndoProceeding(replicator) : replicator.data().IsUndoing())) {
       const absl::Status status = CheckCondition(request_.condition(), replicator, *node_context_->driver());
       if (!status.ok()) return Fail(status);
       taken_ = Take(replicator);
     }
-    if (taken_ && (is_as_is || taken_->last_counter < replicator.FirstUnconfirmed())) return BeginSending();
+    if (taken_ && (is_as_is || taken_->last_counter < replicator.data().FirstUnconfirmed()))
+      return BeginSending();
     if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
     const std::optional<absl::Duration> patience =
         PatienceOf(replicator, node_context_->driver()->route().route());
@@ -231,7 +232,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     if (!calls_->Postpone(this)) Fail(ShuttingDown());
   }
 
-  Taken Take(const Replicator& replicator) const {
+  Taken Take(const ReplicatorView& replicator) const {
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
     header.node_id = replicator.me().node_id;
@@ -239,7 +240,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     header.state = replicator.state();
     header.users = calls_->options_.users();
     return {std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot()),
-            replicator.version_vector().Max(), replicator.undos()};
+            replicator.version_vector().Max(), replicator.undoer().undos()};
   }
 
   void BeginSending() {

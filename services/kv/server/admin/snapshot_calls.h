@@ -21,7 +21,7 @@ class SnapshotStream;
 // Fails if the node knows that it lacks acknowledged writes, or that it gets no new ones. A restore takes the
 // newest backup, so such a node must not save one. FAILED_PRECONDITION: NODE_REMOVED. UNAVAILABLE:
 // DUPLICATE_NODE_ID, WRITES_MISSING. Driver thread only.
-absl::Status CheckNotOutdated(const Replicator& replicator, const Driver& driver);
+absl::Status CheckNotOutdated(const ReplicatorView& replicator, const Driver& driver);
 
 struct SnapshotCallsOptions {
   std::string cluster;

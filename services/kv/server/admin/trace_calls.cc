@@ -324,7 +324,7 @@ TraceCalls::Streams TraceCalls::streams() const {
 void TraceCalls::UpdateTracing(std::shared_ptr<TraceStream> new_stream) {
   node_context_->driver()->Post([this, new_stream = std::move(new_stream)](RawNode* node) {
     const bool is_on = IsTracing();
-    node->SetTracing(is_on);
+    node->control()->SetTracing(is_on);
     if (!is_on || !is_pair_) return pair_.reset();
     if (!pair_) pair_.emplace(node);
     if (new_stream == nullptr) return;

@@ -280,7 +280,7 @@ void KvServiceImpl::RunStatus(std::unique_ptr<StatusCall> call) {
   std::shared_ptr<void> notifier(nullptr, [&](void*) { is_over.Notify(); });
   const absl::Status refusal = node_context_->driver()->PostQuery(
       [&, notifier = std::move(notifier),
-       fill_status = status_(call->request())](const Replicator& replicator) {
+       fill_status = status_(call->request())](const ReplicatorView& replicator) {
         fill_status(replicator, call->response());
         status = absl::OkStatus();
       });

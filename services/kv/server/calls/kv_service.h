@@ -53,8 +53,8 @@ class KvServiceImpl : public RawKvService {
  public:
   // Prepares the answer to a Status call on a thread that may read the store. The returned
   // function fills in the answer on the driver's thread, within a group.
-  using StatusFn =
-      std::function<std::function<void(const Replicator&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
+  using StatusFn = std::function<std::function<void(const ReplicatorView&, v1::StatusResponse*)>(
+      const v1::StatusRequest&)>;
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
 

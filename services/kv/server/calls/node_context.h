@@ -12,7 +12,7 @@
 #include "absl/status/status.h"
 #include "lamppost/kv/v1/types.pb.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/driver.h"

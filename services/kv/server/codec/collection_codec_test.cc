@@ -97,7 +97,7 @@ class CollectionCallsTest : public testing::TransactionTest {
   std::vector<v1::WatchResponse> Watch() {
     SharedFeed feed{ChangeFeedOptions()};
     feed.Join(1, {}, {});
-    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), cluster_.replicator(0).LastWrites(), {}));
+    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), cluster_.replicator(0).data().LastWrites(), {}));
     std::vector<v1::WatchResponse> messages;
     while (feed.IsInRound()) {
       auto events = feed.Next();

@@ -17,7 +17,7 @@
 
 #include "services/kv/core/failover/witness.h"
 #include "services/kv/core/replication/link_faults.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 
@@ -35,7 +35,7 @@ class FaultyOutbox : public Outbox, public Ingress {
 
   // replicator and `next` must outlive this object. `next`: receives the messages that are sent. mark: called
   // for each affected message of a traced node.
-  FaultyOutbox(uint64_t seed, const Replicator* replicator, Outbox* next, MarkFn mark)
+  FaultyOutbox(uint64_t seed, const ReplicatorView* replicator, Outbox* next, MarkFn mark)
       : faults_(seed), replicator_(replicator), next_(next), mark_(std::move(mark)) {}
 
   // The number of affected messages since the fault was set.
@@ -105,7 +105,7 @@ class FaultyOutbox : public Outbox, public Ingress {
   void ForwardEnded(uint64_t now_ms);
 
   LinkFaults faults_;
-  const Replicator* const replicator_;
+  const ReplicatorView* const replicator_;
   Outbox* const next_;
   const MarkFn mark_;
   std::map<std::string, Counts> counts_;

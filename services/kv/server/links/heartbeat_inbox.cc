@@ -66,7 +66,7 @@ void HeartbeatInbox::Deliver(RawNode* node) {
         protections_[i] = received.protection;
     }
     if (faults_ == nullptr || faults_->Admits(received.heartbeat))
-      node->ReceiveHeartbeat(std::move(received.heartbeat));
+      node->failover_inputs()->Receive(std::move(received.heartbeat));
   }
 }
 

@@ -104,7 +104,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     if (!ok) return;
     node_context_->driver()->Post([this, self = self_](RawNode* node) {
       connected_ = true;
-      node->LinkUp(peer_);
+      node->exchange()->LinkUp(peer_);
     });
   }
 
@@ -123,8 +123,8 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     const absl::Status refusal =
         node_context_->driver()->PostCall([this, self = self_, answer = *std::move(answer)](RawNode* node) {
           if (!connected_ || ended_ || !node_context_->Admits(answer)) return;
-          node->Follow(answer);
-          node->ReceiveAnswer(peer_, answer);
+          node->exchange()->Follow(answer);
+          node->exchange()->ReceiveAnswer(peer_, answer);
         });
     if (!refusal.ok()) return Abort(refusal);
     StartRead(&response_);
@@ -146,7 +146,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     node_context_->driver()->Post([this, self = self_, why](RawNode* node) {
       ended_ = true;
       was_denied_ = absl::IsUnauthenticated(why) || absl::IsPermissionDenied(why);
-      node->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
+      node->exchange()->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
     });
     StreamCount* const streams = streams_;
     self_.reset();  // May delete this object.
@@ -206,7 +206,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     if (now_ms >= next_report_ms_) {
       next_report_ms_ = now_ms + kFrameReportMs;
       node_context_->driver()->Post([this, self = self_, frame](RawNode* node) {
-        if (connected_ && !ended_) node->ReceiveReceipt(peer_, *frame);
+        if (connected_ && !ended_) node->exchange()->ReceiveReceipt(peer_, *frame);
       });
     }
     WriteNext();
@@ -298,7 +298,7 @@ void PeerLink::FollowName() {
           {{"error", std::string(targets.status().message())}});
     }
     node_context_->driver()->Post([peer = peer_, why = std::string(targets.status().message())](
-                                      RawNode* node) { node->LinkDown(peer, why); });
+                                      RawNode* node) { node->exchange()->LinkDown(peer, why); });
     return;
   }
   if (std::find(targets->begin(), targets->end(), target_) != targets->end()) return;

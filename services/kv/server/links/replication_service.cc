@@ -95,7 +95,7 @@ class InboundStream : public SyncReactor {
   void OnCancel() override { Close(absl::CancelledError("the peer has gone")); }
 
   void OnDone() override {
-    node_context_->driver()->Post([link = link_](RawNode* node) { node->InboundDown(link); });
+    node_context_->driver()->Post([link = link_](RawNode* node) { node->exchange()->InboundDown(link); });
     service_->Remove(link_);
     self_.reset();  // May delete this object.
   }
@@ -123,7 +123,8 @@ class InboundStream : public SyncReactor {
   void ConfirmFrame() {
     if (const uint64_t now_ms = MonotonicMs(); now_ms >= next_report_ms_) {
       next_report_ms_ = now_ms + kFrameReportMs;
-      node_context_->driver()->Post([frame = frames_->frames()](RawNode* node) { node->NoteFrame(frame); });
+      node_context_->driver()->Post(
+          [frame = frames_->frames()](RawNode* node) { node->exchange()->NoteFrame(frame); });
     }
     SendAnswer(std::nullopt);
     Read();
@@ -157,7 +158,7 @@ class InboundStream : public SyncReactor {
     const SyncMessage message = std::move(message_);
     Read();
     if (!node_context_->Admits(message)) return;
-    if (moves_clock) node->Follow(message);
+    if (moves_clock) node->exchange()->Follow(message);
     node->Receive(link_, message);
   }
 

@@ -32,9 +32,9 @@ absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& fro
   return writes_max;
 }
 
-void LagWatch::Update(const Replicator& replicator, uint64_t now_ms) {
+void LagWatch::Update(const ReplicatorView& replicator, uint64_t now_ms) {
   absl::MutexLock lock(&mutex_);
-  last_writes_ = replicator.LastWrites();
+  last_writes_ = replicator.data().LastWrites();
   const std::vector<Peer>& peers = replicator.peers();
   const Hash128 hash = replicator.data_state().hash.Total();
   peers_.resize(peers.size());
@@ -53,7 +53,7 @@ void LagWatch::Update(const Replicator& replicator, uint64_t now_ms) {
                                    ? std::make_optional(peer.report().version_vector)
                                    : std::nullopt;
   }
-  const uint64_t stable = replicator.Stable();
+  const uint64_t stable = replicator.members().Stable();
   stable_.Update(now_ms, replicator.data_state().max_write,
                  [stable](uint64_t counter) { return counter <= stable; });
 }

@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
@@ -75,7 +75,7 @@ class LagWatch {
   static constexpr size_t kWritesMax = 10'000;
 
   // Records all version vectors. Driver thread only. More frequent calls give more precise times.
-  void Update(const Replicator& replicator, uint64_t now_ms);
+  void Update(const ReplicatorView& replicator, uint64_t now_ms);
 
   // Returns the lags of replicator.peers() in order, as of the latest Update. Reads the store, so do not call
   // it on the driver's thread.

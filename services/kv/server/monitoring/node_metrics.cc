@@ -353,7 +353,7 @@ NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
       options_(options),
       coalesced_request_([this](CoalescedRequest<ReplicatorFacts>::AnswerFn answer) {
         const auto query = [this, answer = std::move(answer),
-                            fill_status = parts_.status()](const Replicator& replicator) {
+                            fill_status = parts_.status()](const ReplicatorView& replicator) {
           ReplicatorFacts facts = FactsOf(replicator);
           fill_status(replicator, &facts.status);
           answer(std::move(facts));
@@ -363,7 +363,7 @@ NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
           parts_.driver->Post([query](RawNode* node) { query(node->replicator()); });
       }) {}
 
-ReplicatorFacts NodeMetrics::FactsOf(const Replicator& replicator) const {
+ReplicatorFacts NodeMetrics::FactsOf(const ReplicatorView& replicator) const {
   ReplicatorFacts facts;
   facts.window_bytes = replicator.options().window_bytes;
   facts.max_write = replicator.data_state().max_write;

@@ -12,7 +12,7 @@
 
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/monitoring/lag_watch.h"
 #include "services/server/monitoring/coalesced_request.h"
@@ -76,7 +76,7 @@ struct NodeMetricsParts {
   const LagWatch* lag = nullptr;
   // Prepares the answer to KvService.Status on any thread. The returned function fills in the answer on the
   // driver's thread.
-  std::function<std::function<void(const Replicator&, v1::StatusResponse*)>()> status;
+  std::function<std::function<void(const ReplicatorView&, v1::StatusResponse*)>()> status;
   // Returns measurements of the store. Called on the driver's thread.
   std::function<RocksDbFacts()> rocksdb;
   // Fills in the numbers of watches and bulk writes. Called on any thread.
@@ -94,7 +94,7 @@ class NodeMetrics : public prometheus::Collectable {
 
  private:
   // Everything but the status.
-  ReplicatorFacts FactsOf(const Replicator& replicator) const;
+  ReplicatorFacts FactsOf(const ReplicatorView& replicator) const;
   ServerFacts Server() const;
 
   const NodeMetricsParts parts_;

@@ -157,7 +157,7 @@ class NodeMetricsTest : public ::testing::Test {
     parts.driver = driver_.get();
     parts.lag = &lag_;
     parts.status = [] {
-      return [](const Replicator& of, v1::StatusResponse* status) { status->set_keys(of.state().keys); };
+      return [](const ReplicatorView& of, v1::StatusResponse* status) { status->set_keys(of.state().keys); };
     };
     parts.rocksdb = [] { return RocksDbFacts(); };
     parts.services = [](ServerFacts* facts) { facts->watches = 5; };

@@ -1,0 +1,144 @@
+#include "services/kv/core/replication/expirer.h"
+
+#include <algorithm>
+#include <functional>
+#include <iterator>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+// A group keeps the expired values in memory, and the undo log of a primary copies them. So a group reads
+// this much, and the unconfirmed removals take this much, plus one value.
+constexpr uint64_t kRemovedBytesMax = uint64_t{4} << 20;
+// A copy stays on the disk until the store has flushed or compacted, and must not take the room for that. So
+// on a tight disk, a removal takes a quarter of the spare room but at least this much, and a pause follows.
+constexpr uint64_t kRemovedBytesMin = uint64_t{256} << 10;
+constexpr uint64_t kTightDiskPauseMs = 1000;
+
+}  // namespace
+
+// In a cluster, a node also acts for the nodes that cannot: removed ones, and full ones, which lack the
+// writes that might extend a value. A node that does not wait for all members acts for all of them, because
+// the others may still be waiting.
+bool Expirer::ExpiresFor(const std::string& node_id) const {
+  if (duty_ != ExpiryDuty::kOwn) return duty_ == ExpiryDuty::kAll;
+  const auto is_full = [&](const Peer& peer) {
+    return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
+  };
+  return node_id == options_.node_id || parts_.ExpiresEarly() || absl::c_any_of(members_.peers(), is_full) ||
+         (members_.IsRemoved(node_id) && members_.IsFirstResponding());
+}
+
+uint64_t Expirer::FirstExpiryUnixMs() const {
+  uint64_t first_unix_ms = UINT64_MAX;
+  for (const auto& [origin, counter] : data_.version_vector()) {
+    if (ExpiresFor(origin.node_id))
+      first_unix_ms = std::min(first_unix_ms, table_->expiries()->FirstExpiryUnixMs(origin.node_id));
+  }
+  return first_unix_ms;
+}
+
+// Suppose that a primary removes an expired lock, and fails before its replica has the removal. A client then
+// takes the lock at the new primary. A late merge of the removal would give the lock another version, so the
+// removal is undoable.
+void Expirer::RemoveDue(GetHorizon get_horizon) {
+  if (!node_.IsDecided() || !node_.CanStore()) return;
+  std::vector<std::string> emptied =
+      collector_.SweepCollections(get_horizon, std::bind_front(&Expirer::ExpiresFor, this));
+  // Suppose that a member which is given up has sent a header, but not yet its elements. The horizon does not
+  // wait for them, and the removal would end them everywhere.
+  std::erase_if(emptied, [this](const std::string& key) {
+    return members_.HasGivenUpAny() && !IsWithin(data_.version_vector(), **table_->Find(key));
+  });
+  if (parts_.DeletionRefusal()) return;
+  std::vector<std::string> keys;
+  absl::c_set_union(FindExpired(get_horizon), emptied, std::back_inserter(keys));
+  if (keys.empty()) return;
+  Proposal proposal;
+  proposal.is_undoable = duty_ == ExpiryDuty::kAll;
+  for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
+  writer_.EndEvent();
+  const absl::StatusOr<WriteResult> removal = proposer_.WriteNow(std::move(proposal));
+  if (removal.ok()) removal_counter_ = removal->version.counter;
+  if (!removal.ok()) table_->expiries()->Restart();
+  writer_.EndEvent();
+}
+
+bool Expirer::MayFindExpired() const {
+  return group_.now_ms >= expiry_due_ms_ && (removed_bytes_ < kRemovedBytesMax || !IsRemovalUnconfirmed());
+}
+
+// Each group handles a bounded number of values and the next group continues behind them, so a million values
+// that expire at once delay nothing, and an unreadable value does not delay others.
+std::vector<std::string> Expirer::FindExpired(GetHorizon get_horizon) {
+  std::vector<std::string> keys;
+  if (!MayFindExpired()) return keys;
+  if (!IsRemovalUnconfirmed()) removed_bytes_ = 0;
+  Horizon horizon = get_horizon();
+  collector_.set_stable_counter(horizon.stable);
+  if (parts_.authority == Authority::kSole) horizon = {UINT64_MAX, group_.unix_ms};
+  if (due_.empty()) FindDueEntries(horizon.unix_ms);
+  ExpirySearch* const search = table_->expiries();
+  const uint64_t read_bytes_end = table_->read_bytes() + kRemovedBytesMax;
+  const bool is_logged = duty_ == ExpiryDuty::kAll && writer_.logs_undoable();
+  const uint64_t bytes_max =
+      is_logged ? std::clamp(node_.spare_disk_bytes() / 4, kRemovedBytesMin, kRemovedBytesMax)
+                : kRemovedBytesMax;
+  const uint64_t value_bytes_max =
+      is_logged ? std::max(node_.free_disk_bytes() / 2, kRemovedBytesMin) : UINT64_MAX;
+  for (; !due_.empty() && removed_bytes_ < bytes_max && table_->read_bytes() < read_bytes_end;
+       due_.pop_front()) {
+    ExpiryKey& entry = due_.front();
+    // An earlier group may have found the entry, with another horizon or role.
+    if (entry.expires_unix_ms > horizon.unix_ms || !ExpiresFor(entry.node_id)) {
+      search->Note(entry.node_id, entry.expires_unix_ms);
+    } else if (MayRemove(entry, horizon.stable, value_bytes_max)) {
+      removed_bytes_ += entry.key.size() + table_->RecordOf(entry.key)->size();  // MayRemove has read it.
+      keys.push_back(std::move(entry.key));
+    }
+  }
+  if (due_.empty() && !search->IsSweeping()) expiry_due_ms_ = group_.now_ms + options_.expiry_ms;
+  if (removed_bytes_ >= bytes_max && bytes_max < kRemovedBytesMax)
+    expiry_due_ms_ = group_.now_ms + kTightDiskPauseMs;
+  // A damaged index can list a key under two writers.
+  std::sort(keys.begin(), keys.end());
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  return keys;
+}
+
+void Expirer::FindDueEntries(uint64_t until_unix_ms) {
+  std::vector<ExpiryKey> entries = table_->expiries()->Sweep(
+      *parts_.store, until_unix_ms, collector_.pace().VisitsMax(options_.expiries_max),
+      std::bind_front(&Expirer::ExpiresFor, this));
+  std::vector<absl::string_view> keys;
+  for (const ExpiryKey& entry : entries) keys.push_back(entry.key);
+  table_->Prefetch(keys);
+  due_.assign(std::make_move_iterator(entries.begin()), std::make_move_iterator(entries.end()));
+}
+
+// Returns whether the value of the entry may go now. If it has to wait, a later sweep finds it again.
+bool Expirer::MayRemove(const ExpiryKey& entry, uint64_t stable, uint64_t value_bytes_max) {
+  if (table_->MoveExpiryEntry(entry.key)) return false;
+  const absl::StatusOr<const Version*> version = table_->Find(entry.key);
+  if (version.ok() && !data_.undo_log()->Contains(entry.key)) {
+    // A write may have changed the key since the entry was found.
+    if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms) return false;
+    // A member that lacks a Put cannot amend it.
+    const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
+    const bool fits = table_->RecordOf(entry.key)->size() <= value_bytes_max;
+    if (fits && (is_put || (*version)->timestamp.counter <= stable)) return true;
+  }
+  table_->expiries()->Note(entry.node_id, entry.expires_unix_ms);
+  return false;
+}
+
+uint64_t Expirer::NextTimeoutMs() const {
+  const bool is_searching = (!due_.empty() || table_->expiries()->IsSweeping()) && MayFindExpired();
+  return is_searching ? collector_.pace().PauseMs() : UINT64_MAX;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,216 @@
+#include "services/kv/core/replication/proposer.h"
+
+#include <algorithm>
+#include <functional>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/replication/resolution.h"
+#include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/databases.h"
+#include "services/kv/core/value/group_element.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+absl::Status OutcomeUnknown(absl::string_view why) {
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kOutcomeUnknown,
+      absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
+}
+
+// See Exempt::kDeletions.
+bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
+  const auto makes_room = [unix_ms](const Operation& operation) {
+    if (const auto* change = operation.As<action::ChangeFields>()) {
+      const std::vector<FieldChange>& fields = change->map.fields;
+      return std::all_of(fields.begin(), fields.end(),
+                         [](const FieldChange& field) { return field.IsDeletion(); });
+    }
+    if (const auto* change = operation.As<action::ChangeCollection>()) return !change->adds;
+    if (const auto* expire = operation.As<action::Expire>())
+      return !expire->expiry.to.IsNever() && expire->expiry.to.UnixMs(unix_ms) <= unix_ms;
+    return operation.Is<action::Delete, action::Check, action::RemoveExpired>() ||
+           absl::StartsWith(operation.key, kMemberKeyPrefix);
+  };
+  return !proposal.resolution_request &&
+         std::all_of(proposal.operations.begin(), proposal.operations.end(), makes_room);
+}
+
+// Whether the limit of the live data applies. As in Redis, a client may still change expiries, run
+// scripts, and work off a stream with a consumer group.
+bool AddsLiveData(const Proposal& proposal) {
+  return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
+           const absl::string_view key = OwnerOf(operation.key);
+           if (IsSystemKey(key) || key == kScriptsKey) return false;
+           if (const auto* change = operation.As<action::ChangeFields>())
+             return !absl::c_all_of(change->map.fields, std::mem_fn(&FieldChange::IsDeletion));
+           if (const auto* change = operation.As<action::ChangeCollection>()) return change->adds;
+           return operation.Is<action::Put, action::Increment>() && !IsGroupElementKey(operation.key);
+         });
+}
+
+// Suppose that jobs have filled the limit. A worker must still be able to move one to another key.
+bool RemovesLiveData(const Proposal& proposal, Table* table, uint64_t unix_ms) {
+  return absl::c_any_of(proposal.operations, [&](const Operation& operation) {
+    return operation.Is<action::Delete>() &&
+           (IsElementKey(operation.key) || table->HasValue(operation.key, unix_ms).value_or(false));
+  });
+}
+
+}  // namespace
+
+void Proposer::Propose(Proposal proposal) {
+  if (node_.IsDecided()) return Write(std::move(proposal));
+  if (waiting_.size() < options_.waiting_proposals_max) {
+    waiting_.push_back(std::move(proposal));
+    return;
+  }
+  if (proposal.pipeline) proposal.pipeline->has_failed = true;
+  group_.output.replies.push_back(
+      {proposal.id,
+       MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStarting,
+                          "the node is starting, and too many writes are waiting", 500),
+       proposal.is_undoable});
+}
+
+void Proposer::RunWaiting() {
+  for (; node_.IsDecided() && !waiting_.empty(); waiting_.pop_front()) Write(std::move(waiting_.front()));
+}
+
+void Proposer::Write(Proposal&& proposal) {
+  Proposal request;  // The fields that the reply needs.
+  request.id = proposal.id;
+  request.replicas = proposal.replicas;
+  request.replicas_until_ms = proposal.replicas_until_ms;
+  request.is_undoable = proposal.is_undoable;
+  request.pipeline = proposal.pipeline;
+  const absl::Status status = request.pipeline && request.pipeline->has_failed
+                                  ? absl::AbortedError("an earlier write of the stream has failed")
+                                  : held_replies_.Check(request, members_.count());
+  absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(std::move(proposal)) : status;
+  if (request.pipeline && !result.ok()) request.pipeline->has_failed = true;
+  const bool has_written = result.ok() && result->version.counter != 0;
+  const bool waits = has_written && request.replicas > 1;
+  if (waits) return held_replies_.Add(request, *std::move(result));
+  if (result.ok()) result->replicas = has_written ? members_.CountHolders(result->version) : 0;
+  group_.output.replies.push_back({request.id, std::move(result), request.is_undoable});
+}
+
+// A write without an effect is usually a read, and stores no request id. In two cases, it has to:
+//
+// - Suppose that an attempt to take a lock is stuck on its way, and that its retry finds the lock taken. The
+//   attempt must not succeed later, because its client has been told that it does not have the lock. Only a
+//   pair can promise that, because the attempt may arrive at any node.
+// - Suppose that a stream removes an absent member of a set, and then adds it. If the client sends both
+//   writes again, the second one is replayed. So the first one must not run either.
+absl::StatusOr<WriteResult> Proposer::WriteNow(Proposal&& proposal) {
+  RequestTag tag = RequestTable::TagOf(proposal);
+  if (auto replayed = Replay(tag, proposal)) return *std::move(replayed);
+  const bool stores_any_outcome =
+      !tag.id.empty() && (proposal.pipeline || (proposal.is_retry && options_.shape == Shape::kPair));
+  if (!stores_any_outcome) return Execute(std::move(proposal), std::move(tag));
+
+  const std::string key = proposal.operations.empty() ? "" : proposal.operations.front().key;
+  const bool is_undoable = proposal.is_undoable;
+  absl::StatusOr<WriteResult> result = Execute(std::move(proposal), tag);
+  std::optional<RequestRecord> request = RequestTable::RecordWithoutEffect(std::move(tag), result);
+  if (!request) return result;
+  if (std::optional<absl::Status> refusal = parts_.DeletionRefusal()) return *std::move(refusal);
+  sender_.AddOutcome(writer_.WriteOutcome(*std::move(request), key, is_undoable));
+  return result;
+}
+
+// The table keeps no value, so an Expire reads its key again. The caller of this attempt may see that value.
+std::optional<absl::StatusOr<WriteResult>> Proposer::Replay(const RequestTag& tag, const Proposal& proposal) {
+  std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
+  if (!replayed || !replayed->ok()) return replayed;
+  WriteResult& result = **replayed;
+  // After a cut, a primary may be in the middle of a catch-up, whose end brings the complete result.
+  if (node_.fence() != 0 && !data_.version_vector().Covers(result.version))
+    return OutcomeUnknown("this node has only a part of the first attempt");
+  if (proposal.operations.empty() || !result.found) return replayed;
+  if (absl::Status status = writer_.ReadForResult(proposal.operations.front(), &result); !status.ok())
+    return status;
+  return replayed;
+}
+
+absl::StatusOr<WriteResult> Proposer::Execute(Proposal&& proposal, RequestTag tag) {
+  if (proposal.ReadsKeys() || proposal.resolution_request || data_.IsUndoing()) {
+    if (absl::Status status = CheckReady(parts_.readiness()); !status.ok()) return status;
+    if (proposal.may_have_run_elsewhere && !proposal.MayRunTwice())
+      return OutcomeUnknown("the other node may have run an earlier attempt, and this pair has no witness");
+  }
+  if (proposal.transact) {
+    if (absl::Status status = Transact(&proposal); !status.ok()) return status;
+    if (proposal.operations.empty()) return WriteResult();
+  }
+  std::optional<absl::Status> refusal = parts_.WriteRefusal();
+  if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = parts_.DeletionRefusal();
+  if (refusal) return *refusal;
+  if (evictor_.IsFull() && AddsLiveData(proposal) &&
+      !RemovesLiveData(proposal, data_.table(), group_.unix_ms)) {
+    if (absl::Status status = evictor_.CheckRoom(); !status.ok()) return status;
+  }
+  if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
+  return WriteUnchecked(std::move(proposal), std::move(tag));
+}
+
+absl::Status Proposer::Transact(Proposal* proposal) {
+  const auto list_names = [&] { return writer_.ListNamesFor(proposal, LeastCounter()); };
+  const Transaction::Writer writer{std::ref(list_names), members_.rank(), members_.count(),
+                                   proposal->has_all_writes};
+  Transaction transaction(parts_.store, data_.table(), group_.unix_ms, &writer);
+  absl::StatusOr<std::vector<Operation>> operations = proposal->transact(&transaction);
+  if (!operations.ok()) return operations.status();
+  proposal->operations = *std::move(operations);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<WriteResult> Proposer::ResolveConflicts(const Proposal& request, RequestTag tag) {
+  absl::StatusOr<PlannedResolution> plan =
+      PlanResolution(request, ledger_, data_.table(), data_.version_vector(), group_.unix_ms);
+  if (!plan.ok()) return plan.status();
+  plan->proposal.is_undoable = request.is_undoable;
+  plan->proposal.shows_version = true;
+  absl::StatusOr<WriteResult> result = WriteUnchecked(std::move(plan->proposal), std::move(tag));
+  if (!result.ok()) return result;
+  result->resolved = plan->conflicts;
+  result->has_more = plan->has_more;
+  return result;
+}
+
+uint64_t Proposer::LeastCounter() const {
+  return options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
+}
+
+absl::StatusOr<WriteResult> Proposer::WriteUnchecked(Proposal&& proposal, RequestTag tag) {
+  if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
+    proposal.session = floors_.Expand(std::move(proposal.session));
+  absl::StatusOr<Writer::Written> written = writer_.Write(
+      std::move(proposal), std::move(tag), LeastCounter(),
+      [this](const std::string& node_id) { return members_.IsKnown(node_id); },
+      [this](const Timestamp& last) { return members_.MayFold(last); });
+  if (!written.ok()) return written.status();
+  for (KeyedVersion& header : written->revised_headers) sender_.Revise(std::move(header));
+  if (written->entries.empty()) return std::move(written->result);
+  if (node_.tracer()->IsOn())
+    node_.tracer()->Wrote(written->result.version.counter, node_.previous_counter(), written->entries);
+  if (written->request && node_.fence() != 0) sender_.AddRequest(*std::move(written->request));
+  const bool completes_push = sender_.Add(std::move(written->entries));
+  if (completes_push) writer_.EndEvent();
+  return std::move(written->result);
+}
+
+absl::Status Proposer::WriteRecord(std::vector<Operation> operations) {
+  Proposal proposal;
+  proposal.operations = std::move(operations);
+  return WriteUnchecked(std::move(proposal)).status();
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,202 @@
+#include "services/kv/core/replication/reconciler.h"
+
+#include <functional>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Merges two system records if the winner was written without knowledge of the loser.
+std::optional<std::string> Corrected(const std::string& key, absl::string_view winner,
+                                     absl::string_view loser) {
+  return IsLedgerKey(key) ? CorrectedLedgerRecord(key, winner, loser) : CorrectedMemberRecord(winner, loser);
+}
+
+}  // namespace
+
+absl::Status Reconciler::LoadRecords() {
+  const std::unique_ptr<Cursor> cursor = parts_.store->Scan(Space::kData, absl::string_view("\0", 1), "\1");
+  RecordDecoder decoder(&data_.state().dictionary);
+  for (; cursor->Valid(); cursor->Next()) {
+    const std::string key(cursor->key());
+    const bool is_known =
+        IsLedgerKey(key) || absl::StartsWith(key, kMemberKeyPrefix) || absl::StartsWith(key, kFloorKeyPrefix);
+    if (!is_known) continue;
+    const absl::StatusOr<Version> version = decoder.Decode(cursor->value());
+    if (!version.ok()) return version.status();
+    if (const auto named = ReadMemberRecord(key, *version)) ApplyRecord(*named, version->timestamp);
+    floors_.OnRecord(key, *version);
+    if (!IsLedgerKey(key)) continue;
+    if (version->IsTombstone()) data_.table()->CountStoredSystemTombstone();
+    ledger_.OnRecordChanged(key, &*version);
+  }
+  return cursor->status();
+}
+
+void Reconciler::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
+  if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
+  if (!ledger_.AddLoss(key, winner, loser)) return;
+  if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(std::string(OwnerOf(key)), winner, loser);
+}
+
+// Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
+// never receives one of the siblings gets the result in the catch-up that covers that sibling.
+void Reconciler::MergeSiblings(size_t first_key_change) {
+  const std::map<std::string, Merger::Siblings> siblings = merger_.TakeSiblings();
+  for (const auto& entry : siblings) {
+    const std::string& key = entry.first;
+    const auto& [held, received] = entry.second;
+    std::vector<std::pair<const Version*, const Version*>> lost_headers;  // With their winners.
+    const auto on_loss = [&](const Version& winner, const Version& loser) {
+      OnLoss(key, winner, loser);
+      if (loser.IsHeader()) lost_headers.emplace_back(&loser, &winner);
+    };
+    action::StoreMerge merged = IsElementKey(key) ? MergeElements(held, received, on_loss)
+                                                  : MergeAmendments(held, received, group_.unix_ms, on_loss);
+    for (const auto& [loser, winner] : lost_headers) {
+      Cutoff cutoff = DecodeAmendments(merged.amendments, UINT64_MAX).value_or(Amendments()).cutoff;
+      ledger_.RecordEndedWrites(EndedWrites::Of(key, *winner, *loser, std::move(cutoff)),
+                                std::bind_front(&Proposer::WriteRecord, &proposer_));
+    }
+    const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
+    LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
+    const bool has_amendments =
+        merged.amendments == (*kept)->amendments ||
+        (!IsElementKey(key) && merged.amendments == EncodeAmendments(AmendmentsOf(**kept)));
+    if (has_amendments && merged.value == (*kept)->value) continue;
+    Proposal proposal;
+    proposal.operations.emplace_back(key, std::move(merged));
+    proposal.session = RaisedBy(held, RaisedBy(received, {}));
+    const absl::Status status = proposer_.WriteUnchecked(std::move(proposal)).status();
+    LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
+  }
+  CorrectKeyEvents(first_key_change, siblings);
+}
+
+// Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
+void Reconciler::CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings) {
+  if (!data_.table()->key_changes()->has_events() || siblings.empty()) return;
+  for (KeyChange& change : data_.table()->key_changes()->From(first)) {
+    if (siblings.contains(change.key))
+      std::erase_if(change.events, [](const KeyEvent& event) { return !IsCollection(event.collection); });
+  }
+  for (const auto& [key, versions] : siblings) {
+    if (!IsClientKey(key)) continue;
+    AppendKeyEvents(&versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms,
+                    &data_.table()->key_changes()->Of(key).events);
+  }
+}
+
+void Reconciler::ProcessChangedRecords() {
+  bool have_members_changed = false;
+  for (const std::string& key : data_.table()->TakeChangedSystemKeys()) {
+    // The changed version is staged, so this does not read the store.
+    const absl::StatusOr<const Version*> version = data_.table()->Find(key);
+    if (!version.ok()) continue;
+    if (IsLedgerKey(key)) ledger_.OnRecordChanged(key, *version);
+    if (*version == nullptr) continue;
+    floors_.OnRecord(key, **version);
+    const std::optional<NamedRecord> named = ReadMemberRecord(key, **version);
+    if (!named) continue;
+    if (auto extended = members_.ExtendRemoval(*named))
+      corrections_.emplace_back(key, EncodeMemberRecord(*extended));
+    ApplyRecord(*named, (*version)->timestamp);
+    have_members_changed = true;
+  }
+  if (have_members_changed) members_.KeepOnePeerOfPair();
+}
+
+void Reconciler::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {
+  const auto& [node_id, record] = named;
+  // A member that rejects the node's old disk reports through its version vector which incarnation the new
+  // one must exceed.
+  if (data_.version_vector().NewestIncarnation(node_id) < record.barred_birth)
+    data_.AddIncarnation({node_id, record.barred_birth});
+  members_.Apply(named, timestamp);
+  const bool is_removed = node_id == options_.node_id && record.state == MemberState::kRemoved;
+  if (is_removed && IsBarred(record, node_.state().birth)) parts_.BecomeRemoved();
+}
+
+// Detects that a system record has overwritten another one without knowing it, for example a removal. The
+// missing knowledge is then written again.
+void Reconciler::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
+  if (!winner.value || !loser.value) return;
+  if (Corrected(key, winner.value->bytes, loser.value->bytes))
+    corrections_.emplace_back(key, loser.value->bytes);
+}
+
+// Runs in the same group, so that the knowledge cannot be lost with the process. Other messages of the group
+// may have corrected the record already.
+void Reconciler::CorrectRecords() {
+  for (const auto& [key, known] : std::exchange(corrections_, {})) {
+    const absl::StatusOr<const Version*> present = data_.table()->Find(key);
+    if (!present.ok() || *present == nullptr || !(*present)->value) continue;
+    auto corrected = Corrected(key, (*present)->value->bytes, known);
+    if (!corrected) continue;
+    const std::string name = key.substr(1);
+    group_.Note(
+        absl::StrCat("corrects the record ", name, ": its writer did not have the latest information"));
+    Proposal proposal;
+    proposal.operations.emplace_back(key, action::Put{{Value::Kind::kData, *std::move(corrected)},
+                                                      Expiry::At((*present)->expires_unix_ms)});
+    const auto written = IsLedgerKey(key) ? proposer_.WriteUnchecked(std::move(proposal))
+                                          : proposer_.WriteNow(std::move(proposal));
+    if (!written.ok()) {
+      group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
+    }
+  }
+}
+
+// As soon as the cluster has membership records, writes the missing ones of all known peers, so that nodes
+// that join later learn about every member. Waits while catch-ups are in progress, because they may contain
+// the records.
+void Reconciler::RecordPeers() {
+  if (receiver_.IsReceiving() || members_.records().empty() || !node_.IsDecided()) return;
+  if (parts_.WriteRefusal()) return;
+  Proposal missing;
+  members_.AddMissingRecords(&missing);
+  if (missing.operations.empty()) return;
+  if (const auto written = proposer_.WriteNow(std::move(missing)); !written.ok()) {
+    group_.Note(absl::StrCat("cannot record the members: ", written.status().message()));
+  }
+}
+
+// Lets stored contexts and sessions omit finished incarnations. A floor record lists only writes that all
+// members have, because the causal context of a write contains the session as the client has sent it.
+void Reconciler::RaiseFloors() {
+  if (group_.now_ms < floors_due_ms_) return;
+  floors_due_ms_ = group_.now_ms + options_.heartbeat_ms;
+  const VersionVector finished = parts_.Finished(data_.version_vector());
+  data_.table()->ExtendFloor(finished);
+  VersionVector unrecorded;
+  for (const auto& [origin, counter] : finished) {
+    const bool is_new = counter > floors_.recorded().At(origin);
+    if (is_new && members_.CountHolders({counter, origin}) == members_.count())
+      unrecorded.Raise(origin, counter);
+  }
+  if (unrecorded.size() < options_.floor_entries_min || !node_.IsDecided() || parts_.IsFilling()) return;
+  if (!members_.IsFirstResponding() || parts_.WriteRefusal()) return;
+  Proposal proposal;
+  proposal.operations.push_back(floors_.NewRecord(node_.me(), unrecorded));
+  (void)proposer_.WriteNow(
+      std::move(proposal));  // After an error, sessions stay long until the next attempt.
+}
+
+// Writes the system records that this group requires.
+void Reconciler::WriteRecords() {
+  const auto write = std::bind_front(&Proposer::WriteRecord, &proposer_);
+  ledger_.RecordLosses(write);
+  CorrectRecords();
+  ProcessChangedRecords();
+  if (!node_.IsDecided() || node_.state().removed || !node_.CanStore()) return;
+  ledger_.EnforceBounds(members_.IsFirstResponding() || data_.IsUndoing(), write);
+  ProcessChangedRecords();
+}
+
+}  // namespace lamppost::kv

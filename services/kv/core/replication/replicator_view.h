@@ -1,0 +1,73 @@
+// The read-only view of a Replicator, for hosts, reports and the fail-over. Parts and the parts' own headers
+// have the contracts that are missing here. Not thread-safe; a host uses it between inputs.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
+
+#include <optional>
+#include <vector>
+
+#include "services/kv/core/replication/expirer.h"
+#include "services/kv/core/replication/undoer.h"
+
+namespace lamppost::kv {
+
+class ReplicatorView {
+ public:
+  // All arguments must outlive this object.
+  ReplicatorView(const Parts* parts, const Expirer* expirer, const Undoer* undoer)
+      : parts_(*parts), expirer_(*expirer), undoer_(*undoer) {}
+
+  // The node.
+  const ReplicatorOptions& options() const { return parts_.options; }
+  bool IsIncarnationDecided() const { return parts_.node.IsDecided(); }
+  Origin me() const { return parts_.node.me(); }
+  const LocalState& local_state() const { return parts_.node.state(); }
+  const ClusterId& cluster_id() const { return local_state().cluster_id; }
+  State state() const { return {local_state(), data_state()}; }  // A copy of both.
+  Readiness readiness() const { return parts_.readiness(); }
+  bool IsFilling() const { return parts_.IsFilling(); }
+  std::optional<absl::Status> WriteRefusal() const { return parts_.WriteRefusal(); }
+  // Returns how long the host should wait before the first group. After a crash, a hybrid clock continues
+  // up to a second ahead of the wall clock, and its writes would beat later ones until then.
+  uint64_t StartDelayMs(uint64_t unix_us) const;
+
+  // Its data.
+  const DataSet& data() const { return parts_.data; }
+  const DataState& data_state() const { return data().state(); }
+  const VersionVector& version_vector() const { return data().version_vector(); }
+  const Ledger& ledger() const { return parts_.ledger; }
+  const Evictor& evictor() const { return parts_.evictor; }
+  const SessionFloors& floors() const { return parts_.floors; }
+  bool ExpiresEarly() const { return parts_.ExpiresEarly(); }
+  uint64_t FirstExpiryUnixMs() const { return expirer_.FirstExpiryUnixMs(); }
+  const Undoer& undoer() const { return undoer_; }
+  // The counter of this process's latest write of any kind; 0: none.
+  uint64_t last_written_counter() const { return parts_.writer.last_written_counter(); }
+  // The approximate size of all versions that this process has written. A small amendment of a large value
+  // writes all of it, and a group keeps its versions in memory. Includes the undo log.
+  uint64_t written_bytes() const { return parts_.sender.added_bytes() + parts_.writer.replaced_bytes(); }
+
+  // Its peers.
+  const Membership& members() const { return parts_.members; }
+  const std::vector<Peer>& peers() const { return members().peers(); }
+  const std::vector<HeldReplies::HeldReply>& held_replies() const { return parts_.held_replies.replies(); }
+  bool IsCongested() const { return parts_.sender.IsCongested(); }
+  uint64_t furthest_frame() const { return parts_.receiver.furthest_frame(); }
+  bool Converged() const;
+  // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
+  // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
+  // answered recently or lacks part of its data, because it may have further writes.
+  std::optional<VersionVector> ClusterWriteBound() const;
+  // Whether a damaged member may rely on this node's data, provided that it is intact. Errors as for
+  // CheckReady; FAILED_PRECONDITION (CLUSTER_MISMATCH, MEMBER_UNKNOWN).
+  absl::Status CheckCanFill(const Identity& member) const;
+
+ private:
+  const Parts& parts_;
+  const Expirer& expirer_;
+  const Undoer& undoer_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
