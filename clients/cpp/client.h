@@ -1,4 +1,4 @@
-// The client of lamppost-kv: a whole cluster behind one object, with deadlines, retries and fail-over.
+// The client of lamppost-kv: a cluster or pair behind one object, with deadlines, retries and fail-over.
 //
 //   auto nodes = lamppost::ParseAddresses("http://10.0.0.1:8000,http://10.0.0.2:8000");
 //   lamppost::client::ClientOptions options;

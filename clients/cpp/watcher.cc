@@ -186,7 +186,7 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
   const std::string tried_node = node();
   const int64_t now_us = client_->time().NowUs();
   if (now_us / 1000 >= DeadlineMs()) {
-    // Reports an unreachable cluster the same way before and after the time is up.
+    // Reports unreachable nodes the same way before and after the time is up.
     status_ = has_answer_ ? TimeIsUp() : connect_error_.ok() ? NoAnswer(end.status) : connect_error_;
     return false;
   }

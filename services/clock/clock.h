@@ -39,8 +39,7 @@ class LamportClock {
   // The part of such a reservation that only the owner may use, so that calls which arrive during a long
   // commit cannot exhaust it.
   static constexpr uint64_t kHeadroom = kBlock / 4;
-  // The clock never follows a greater counter. The 2^48 counters above it are enough for years of local
-  // events.
+  // The clock never follows a greater counter. The 2^48 counters above it last for years of local events.
   static constexpr uint64_t kCounterMax = UINT64_MAX - (uint64_t{1} << 48);
   // No clock can reach this counter, so a stored limit above it is damaged.
   static constexpr uint64_t kLimitMax = UINT64_MAX - (uint64_t{1} << 32);

@@ -69,13 +69,11 @@ void SetLogOptions(const LogOptions& options);
 // True if an event of this level would be written. Check it before you compute expensive fields.
 bool LogEnabled(LogLevel level);
 
-// Writes an event, for example Log(LogLevel::kInfo, "peer is up", {{"peer", "B"}}). Returns once it is
-// written.
+// Writes an event, such as Log(LogLevel::kInfo, "peer is up", {{"peer", "B"}}). Returns once it is written.
 void Log(LogLevel level, absl::string_view message, std::initializer_list<LogField> fields = {});
 void Log(LogLevel level, absl::string_view message, const std::vector<LogField>& fields);
 
-// Returns the line that Log writes, without the newline. Fields named time, level or message get a trailing
-// '_'.
+// Returns the line that Log writes, without the newline. A field time, level or message gets a trailing '_'.
 std::string FormatLogLine(LogFormat format, absl::Time time, LogLevel level, absl::string_view message,
                           const std::vector<LogField>& fields);
 

@@ -30,8 +30,7 @@ struct Utf8Character {
   char32_t code_point = 0;
 };
 
-// Decodes the first character, as defined by RFC 3629: no overlong forms, no surrogates, nothing above
-// U+10FFFF.
+// Decodes the first character by RFC 3629: no overlong forms, no surrogates, nothing above U+10FFFF.
 Utf8Character FirstUtf8Character(absl::string_view text);
 
 // True if the whole text is valid UTF-8. The empty text is valid.

@@ -300,7 +300,7 @@ CertificatePtr Begin(EVP_PKEY* key, absl::string_view name, const Validity& vali
 }
 
 // A verifier looks an issuer up by its name, so two keys must not share one. The length of the chain has no
-// limit, because a witness signs the authority of its cluster.
+// limit, because a witness signs the authority of its pair.
 CertificatePtr BeginLastingAuthority(EVP_PKEY* key) {
   constexpr size_t kNameHashBytes = 8;
   // RFC 5280 reserves the last second of the year 9999 for certificates without an end.

@@ -147,7 +147,7 @@ class SecretKeys {
 
   EVP_PKEY* authority() const { return authority_.get(); }
   const std::string& authority_point() const { return point_; }
-  // For a witness: the public key of its cluster's authority. Otherwise null.
+  // For a witness: the public key of its pair's authority. Otherwise null.
   EVP_PKEY* cluster() const { return cluster_.get(); }
 
  private:
@@ -243,8 +243,7 @@ Secrets ForWitness(const Secrets& secrets) {
   return derived;
 }
 
-// A witness lacks the private key of its cluster's authority, so it signs that authority's certificate
-// itself.
+// A witness lacks the private key of its pair's authority, so it signs that authority's certificate itself.
 absl::StatusOr<std::string> AuthoritiesOf(const Secrets& secrets) {
   std::string pem;
   for (const Secret& secret : secrets) {

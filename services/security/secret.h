@@ -1,4 +1,5 @@
-// The secret of a cluster, from which its servers derive their authority and the token of their admin.
+// The secret of a cluster or pair, from which its servers derive their authority and the token of their
+// admin.
 //
 // | kind    | text                                                                              |
 // |---------|-----------------------------------------------------------------------------------|
@@ -42,7 +43,7 @@ class Secret {
 
   std::string Text() const;
   bool is_for_witness() const { return !cluster_key_.empty(); }
-  // Returns the secret of this cluster's witness. REQUIRES: !is_for_witness().
+  // Returns the secret for a witness of these nodes. REQUIRES: !is_for_witness().
   Secret ForWitness() const;
   // Returns the token that gives full access to the servers with this secret.
   std::string AdminToken() const;
@@ -59,11 +60,11 @@ class Secret {
       : bytes_(std::move(bytes)), cluster_key_(std::move(cluster_key)) {}
 
   std::string bytes_;
-  std::string cluster_key_;  // For a witness: the public key of the cluster's authority.
+  std::string cluster_key_;  // For a witness: the public key of its pair's authority.
 };
 
 // The lines of a secret file: at least one, and all of one kind. All are trusted. A file has two lines while
-// its secret is replaced, the new one first. A shared witness has lines for each cluster.
+// its secret is replaced, the new one first. A shared witness has lines for each pair.
 using Secrets = std::vector<Secret>;
 
 inline constexpr size_t kClusterSecretsMax = 4;
@@ -79,7 +80,7 @@ absl::StatusOr<Secrets> ReadSecretFile(const std::string& path);
 Secrets ForWitness(const Secrets& secrets);
 
 // Returns the certificates (PEM) that a server with these secrets trusts, and that its clients need. For a
-// witness, they include its clusters' authorities. They never expire. Two calls return different bytes, which
+// witness, they include its pairs' authorities. They never expire. Two calls return different bytes, which
 // are interchangeable. INTERNAL if OpenSSL fails.
 absl::StatusOr<std::string> AuthoritiesOf(const Secrets& secrets);
 
@@ -87,7 +88,7 @@ absl::StatusOr<std::string> AuthoritiesOf(const Secrets& secrets);
 // key, as one PEM text. Ordinary TLS clients see only the first certificate. Authorities::Verify also accepts
 // a copy, so two servers need only one common secret. Errors as for MakeCertificate.
 //
-// No authority signs another one. Whoever saved that signature could use a secret after its removal.
+// No authority signs another one. A saved copy of that signature would keep a secret valid after its removal.
 absl::StatusOr<std::string> IssueCertificate(const Secrets& secrets, const CertificateRequest& request);
 
 }  // namespace lamppost::security

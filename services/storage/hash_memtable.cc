@@ -507,8 +507,7 @@ void SortedRuns::Add(std::vector<const char*> entries) {
     runs_.pop_back();
     Run merged;
     merged.reserve(last->size() + entries.size());
-    // Keys that begin with a time or a counter arrive nearly in order, so their runs overlap only at the
-    // ends.
+    // Keys that begin with a time or counter arrive nearly in order, so their runs overlap only at the ends.
     const auto overlap = std::lower_bound(last->begin(), last->end(), entries.front(), less);
     merged.assign(last->begin(), overlap);
     std::merge(overlap, last->end(), entries.begin(), entries.end(), std::back_inserter(merged), less);

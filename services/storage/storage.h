@@ -166,8 +166,7 @@ class Storage : public Store {
     return Commit(*batch, durability);
   }
 
-  // Makes all committed batches durable. Errors and their consequences as for Commit. Thread-safe, also with
-  // Commit.
+  // Makes all committed batches durable. Errors as for Commit. Thread-safe, also together with Commit.
   virtual absl::Status Fsync() = 0;
 
   // Declares that the store is not an older copy: no other node has a write of this node that is missing

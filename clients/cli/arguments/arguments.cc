@@ -477,13 +477,13 @@ void AddHealthVerbs(CLI::App* app, RawArguments* raw) {
   const std::string footer =
       "Exit codes: 0 served and safe, 8 served but not safe, 9 not served,\n10 served, but the settings of "
       "the nodes differ or a backup is late.";
-  CLI::App* health = app->add_subcommand("health", "Say whether the cluster serves, and whether it is safe");
+  CLI::App* health = app->add_subcommand("health", "Say whether the nodes serve, and whether they are safe");
   health
       ->add_option_function<std::string>(
           "--wait", [raw](const std::string& wait) { raw->wait = wait; },
           "Wait for up to DURATION, such as 90s, until the exit code would be 0 or 10, and then exit with 0")
       ->type_name("DURATION");
-  health->footer("Asks the nodes of --node and their peers. Stop a node only while the cluster is safe.\n" +
+  health->footer("Asks the nodes of --node and their peers. Stop a node only while the nodes are safe.\n" +
                  footer);
   CLI::App* status = app->add_subcommand("status", "Show the health and the state of the nodes");
   status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
@@ -582,7 +582,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
       "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences, "
-      "8 the cluster serves but is not safe, 9 the cluster does not serve, 10 the cluster needs attention, "
+      "8 the nodes serve but are not safe, 9 the nodes do not serve, 10 the nodes need attention, "
       "75 the lock is not acquired, 76 the lock is lost.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);

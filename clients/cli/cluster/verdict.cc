@@ -323,7 +323,7 @@ class FindingSearch {
   // Peers need a moment to connect to a node that has started.
   static constexpr uint64_t kStartMs = 10'000;
   static constexpr int64_t kClockErrorMsMax = 1000;
-  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the cluster is safe.";
+  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the nodes are safe.";
   static constexpr char kClearFaults[] = "A fault is injected; 'lamppost fault clear' ends it.";
 
   void ForEachAnswer(void (FindingSearch::*find)(const kv::v1::StatusResponse&)) {
@@ -739,7 +739,7 @@ class FindingSearch {
 
 // The sentence.
 
-// Says which fault the set-up survives. REQUIRES: the cluster is safe.
+// Says which fault the set-up survives. REQUIRES: the nodes are safe.
 std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& serving) {
   NodeNames replicas = cluster.members();
   if (replicas.size() == 1)

@@ -1,4 +1,4 @@
-// Decides whether a cluster serves its application, and whether it is safe. `health`, `status` and the
+// Decides whether the nodes serve their application, and whether they are safe. `health`, `status` and the
 // console all show this verdict; docs/reference/health.md states its rules.
 //
 // Pure and thread-safe.

@@ -28,7 +28,7 @@ constexpr uint64_t kSlowDiskWarningPauseMs = 60'000;
 constexpr uint64_t kDiskCheckMs = 200;
 constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
 // While clients write, the reader pauses for this many times as long as its latest read had to wait for the
-// processor or the disk, and its data for the driver's thread. So it uses what the clients leave over.
+// processor or the disk, and its data for the driver's thread. So the clients come first.
 constexpr double kReaderPauseFactor = 10;
 constexpr double kReaderPauseMaxSeconds = 0.15;
 // Nor does it pause longer than this many times the duration of the commits and fsyncs since its previous
@@ -608,7 +608,8 @@ absl::Status Driver::Advance() {
   return absl::OkStatus();
 }
 
-// A watch checks the route after it has read the data, so the data of a deposed primary must come second.
+// Publishes the route before the data. A watch reads them in the opposite order, so it notices that the
+// primary was deposed before it can show that primary's later data.
 void Driver::PublishRoute() {
   route_.Publish(*node_);
   if (!has_failover()) return;

@@ -170,8 +170,7 @@ class Driver {
   // clock. Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
   void Stop();
 
-  // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: the size of keys
-  // and values.
+  // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: of keys and values.
   void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter);
   // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
   // proposal is then unchanged, and the waiter is not called.
@@ -198,8 +197,7 @@ class Driver {
   // As Post, for the tasks of client calls: returns RESOURCE_EXHAUSTED (OVERLOADED) if too many tasks wait,
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
-  // As PostCall, for a task that only looks at the replicator. It does not wait for the end of a long
-  // command.
+  // As PostCall, for a task that only reads the replicator. It does not wait for the end of a long command.
   absl::Status PostQuery(Query query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replicator's state exactly. Drops it after Stop.

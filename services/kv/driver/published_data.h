@@ -41,7 +41,8 @@ class PublishedData {
   const PublishedVersionVectors* version_vectors() const { return &version_vectors_; }
   PublishedVersionVectors* version_vectors() { return &version_vectors_; }
   Readiness readiness() const { return readiness_; }
-  // Redis clients read the committed data. So a node stops serving at once, but only starts with its fsync.
+  // A change that stops the service shows at once, because Redis clients read the committed data. A change
+  // that starts the service shows only after its fsync.
   NodeState state() const { return state_; }
 
   // Call it before the group reads the wall clock.

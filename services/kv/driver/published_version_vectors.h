@@ -59,8 +59,7 @@ class PublishedVersionVectors {
 
   View Now() const;
   ViewWithData NowWithData() const;
-  // Blocks until the committed vector differs from the one with this number, until the deadline, or until
-  // Close.
+  // Blocks until the committed vector has another number than this one, until the deadline, or until Close.
   View AwaitAfter(uint64_t number, absl::Time deadline) const;
 
   // Ends all waits.

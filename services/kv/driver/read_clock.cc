@@ -12,7 +12,7 @@ uint64_t ReadClock::UnixMs() const {
 }
 
 // Holds no lock, because the store may block. A snapshot takes microseconds, so the clock rarely moves
-// meanwhile. If it always does, the earlier time at least hides no value that can return.
+// meanwhile. If it moves in every attempt, the earlier time counts, so no value expires too soon.
 TimedSnapshot ReadClock::Snapshot(const Store& store) const {
   constexpr int kAttemptsMax = 8;
   for (int attempt = 1;; ++attempt) {

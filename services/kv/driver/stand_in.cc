@@ -11,8 +11,7 @@
 namespace lamppost::kv {
 namespace {
 
-// After this many periods without a step, the thread sleeps until the next one. Under load, no step has to
-// wake it.
+// After this many idle periods, the thread sleeps until the next step. Under load, no step has to wake it.
 constexpr uint64_t kIdlePeriodsMax = 5;
 
 absl::Duration TimeOf(clockid_t clock) {

@@ -16,7 +16,7 @@ namespace lamppost::kv {
 
 class StandIn {
  public:
-  // What shows that the owner makes progress.
+  // The evidence that the owner makes progress.
   enum class Sign {
     kCalls,          // Only a further call of Cover. A script can use the processor for ever.
     kProcessorTime,  // Also that its thread has run.

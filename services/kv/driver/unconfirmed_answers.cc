@@ -12,7 +12,7 @@ std::optional<UnconfirmedAnswers::Verdict> UnconfirmedAnswers::Judge(const Condi
   return std::nullopt;
 }
 
-// The second verdict is under the lock, so that no TakeDue comes between it and the wait.
+// Judges again under the lock. Otherwise a TakeDue could run in between, and miss the waiting answer.
 void UnconfirmedAnswers::Hold(const Condition& condition, Next next) {
   const uint64_t now_ms = MonotonicMs();
   std::optional<Verdict> verdict = Judge(condition, now_ms);

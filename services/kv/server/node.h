@@ -1,5 +1,4 @@
-// A complete node: storage, replicator, driver, links and gRPC server, started in order and stopped in
-// reverse.
+// A complete node: storage, core, driver, links and gRPC server, started in order and stopped in reverse.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 

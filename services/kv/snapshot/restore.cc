@@ -134,8 +134,7 @@ absl::StatusOr<SnapshotFacts> Build(const RestorePlan& plan, InputFile* file, Ro
   return facts;
 }
 
-// Whether the entry counts as a content of its directory. Every new ext4 file system has the folder
-// lost+found.
+// Whether the entry counts as content of its directory. Every new ext4 file system has a lost+found.
 bool IsContent(const fs::directory_entry& entry) {
   return entry.path().filename() != "lost+found";
 }

@@ -110,8 +110,7 @@ class SnapshotReader {
 // thread-safe.
 class SnapshotWriter {
  public:
-  // The header's state must belong to the same moment as the snapshot; take both between two groups of the
-  // replica.
+  // The header's state must be from the same moment as the snapshot, so take both between two groups.
   SnapshotWriter(SnapshotHeader header, std::unique_ptr<StoreReader> snapshot);
 
   // Returns the next bytes of the file, at most bytes_max, or an empty string at the end. DATA_LOSS if

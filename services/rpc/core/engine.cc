@@ -93,8 +93,7 @@ absl::Status Engine::CheckCapacity(size_t params_bytes) const {
   return absl::OkStatus();
 }
 
-// A call whose run is under way is never too old. Otherwise a rejected caller could see its function start
-// afterwards.
+// A call that is running is never too old. Otherwise its function could start after a rejection.
 absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
   if (sweeper_.IsTooOld(input.id, now.wall_ms))
     return RequestIdExpired("it is older than the retention time");

@@ -182,7 +182,7 @@ void Engine::AdmitUnrecorded(Request* request, const Times& now) {
 //   has another method or params   REQUEST_ID_REUSED
 //   has an outcome                 that outcome, as a replay
 //   belongs to this server         "unknown", because no run belongs to it (see EndIfStray)
-//   has no outcome yet             what OwnerChecked decides; without callers, the request is dropped
+//   has no outcome yet             the result of OwnerChecked; without callers, the request is dropped
 void Engine::RecordFound(Request* request, const StoredRecord& stored, const Times& now) {
   ReportRun(request);
   absl::StatusOr<Record> record = DecodeRecord(stored.value);

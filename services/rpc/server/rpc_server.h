@@ -1,5 +1,4 @@
-// A complete function server: store, functions, driver and gRPC server, started in order and stopped in
-// reverse.
+// A whole function server: store, functions, driver and gRPC server, started in order, stopped in reverse.
 #ifndef LAMPPOST_SERVICES_RPC_SERVER_RPC_SERVER_H_
 #define LAMPPOST_SERVICES_RPC_SERVER_RPC_SERVER_H_
 

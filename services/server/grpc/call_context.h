@@ -88,8 +88,7 @@ class CallContext {
   void set_gate(security::Gate* gate) { gate_ = gate; }
   // Null if there is no gate.
   security::Gate* gate() const { return gate_; }
-  // Limits the responses that clients leave unread. Without it, there is no limit. Set it before the first
-  // call.
+  // Limits the responses that clients leave unread, which is optional. Set it before the first call.
   void set_unread_answers(std::shared_ptr<UnreadAnswers> answers) { unread_answers_ = std::move(answers); }
   // Returns OK if the caller's connection may get another response. Errors as for UnreadAnswers::Check.
   absl::Status CheckReader(const grpc::CallbackServerContext& context, uint64_t response_bytes = 0) const {
@@ -97,8 +96,7 @@ class CallContext {
   }
   // As BufferBudget::HasRoom. While it is false, a stream should delay its next message.
   bool HasRoom() const { return unread_answers_ == nullptr || unread_answers_->budget()->HasRoom(); }
-  // Lets the guard tell honest connections from floods. Set it before the first call; it must outlive all
-  // calls.
+  // Lets the guard tell honest connections from floods. Set it before the first call. It must outlive calls.
   void set_guard(ConnectionGuard* guard) { guard_ = guard; }
   // Tells the guard that an authorised call has made progress. ResponseBytes and Failure do so
   // themselves.
@@ -312,8 +310,7 @@ class RawCall {
   bool is_serialized_ = false;
 };
 
-// For BeginCall: these return the counter that a request brings to the clock, or nothing if the call is no
-// event.
+// For BeginCall: these return a request's counter for the clock, or nothing if the call is no event.
 struct ClockCounter {
   template <typename Request>
   uint64_t operator()(const Request& request) const {
@@ -362,8 +359,7 @@ void AdmitCall(CallContext* call_context, std::unique_ptr<RawCall<Request, Respo
   call->MarkAsEvent();
   const CallContext::Received request = {Request::descriptor(), *counter, call->Label()};
   if (call_context->AdmitNow(request)) return handle(std::move(call));
-  // std::function must be copyable, so the call travels as a raw pointer. One of the two callbacks takes
-  // ownership.
+  // std::function must be copyable, so the call is a raw pointer. The callback that runs takes ownership.
   Call* const owned = call.release();
   call_context->Admit(
       request, [owned, handle](uint64_t) { handle(std::unique_ptr<Call>(owned)); },

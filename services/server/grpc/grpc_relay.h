@@ -1,5 +1,4 @@
-// Stands between gRPC and the clients of a port with TLS, so that no unauthenticated client can keep gRPC's
-// threads busy.
+// Stands between gRPC and a port with TLS, so that unauthenticated clients cannot keep gRPC's threads busy.
 //
 // These threads also carry the heartbeats and the Syncs. gRPC would run each handshake on them, and each call
 // as soon as it arrives. So the relay ends TLS itself, and gives gRPC a Unix socket for each connection:
@@ -54,8 +53,7 @@ class GrpcRelay {
   // thread-safe, and must not outlive the relay.
   std::function<void(const std::string& why)> Serve(int fd, std::string peer,
                                                     std::shared_ptr<SSL_CTX> context, Accept accept);
-  // Disconnects the clients that gRPC does not have yet. Afterwards no Accept runs. Call it after the last
-  // Serve.
+  // Disconnects the clients that gRPC does not have yet, and ends all Accepts. Call it after the last Serve.
   void StopAccepting();
   // Returns when all connections have ended, or after timeout_ms. Call it after gRPC has shut down, so that
   // its last answers reach the clients.

@@ -222,8 +222,7 @@ absl::Status Server::Start() {
   absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open(options_.listen, &guard_);
   if (!listener.ok()) return listener.status();
   listener_ = *std::move(listener);
-  // This setting is global. Debian's Abseil searches for lock cycles at every lock, which only tests
-  // need.
+  // This setting is global. Debian's Abseil searches for lock cycles at every lock, which only tests need.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   grpc::EnableDefaultHealthCheckService(false);
 

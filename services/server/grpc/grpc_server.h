@@ -84,8 +84,7 @@ class Server {
   // Starts serving at all addresses or, after an error, at none. Errors as for ProbePort.
   absl::Status Start();
 
-  // The port of the first address; 0 until Start. If the address has port 0, this is the port that the system
-  // has chosen.
+  // The port of the first address, also if the system has chosen it. 0 until Start.
   int port() const { return ports_.empty() ? 0 : ports_[0]; }
   // The ports of all addresses, in order.
   const std::vector<int>& ports() const { return ports_; }

@@ -570,8 +570,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   ByteStream stream_;
   asio::steady_timer timer_;
   asio::steady_timer probe_timer_;
-  // Keeps the order of the exchange's functions. Without it, Asio prefers those that were called on other
-  // threads.
+  // Keeps the order of the exchange's functions. Asio would otherwise prefer those from other threads.
   asio::strand<asio::ip::tcp::socket::executor_type> posts_;
   const std::string peer_;
   const Common* const common_;

@@ -93,15 +93,13 @@ struct HttpLimits {
   int64_t idle_ms = 60'000;     // Between two requests.
   int64_t request_ms = 20'000;  // For the TLS handshake, and from the first to the last byte of a request.
   int64_t write_ms = 20'000;    // For each 64 KiB of an answer.
-  // If a client has stopped sending and waits this long for an answer, the server checks that it is still
-  // there.
+  // If a client has stopped sending and waits this long for an answer, the server checks that it is alive.
   int64_t probe_ms = 1000;
   size_t clients_max = 32;         // Of Listen.
   bool accepts_bare_json = false;  // If set, the handler must answer each POST to "/" with Send.
 };
 
-// Ties the server to limits that it shares with other protocols. Called on the server's thread; must not
-// block.
+// Ties the server to limits that it shares with other protocols. Called on its thread; must not block.
 struct HttpHooks {
   // Counts a large part of an answer as unread while the result exists.
   std::function<std::shared_ptr<void>(const std::string& peer, size_t bytes)> hold =

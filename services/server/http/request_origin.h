@@ -11,8 +11,7 @@ namespace lamppost {
 // Returns false for requests that a page of another site may have sent.
 bool IsFromOwnPage(const HttpRequest& request);
 
-// Returns whether `host` is an IP address or a local name. Another site cannot point such a host at this
-// server.
+// Whether `host` is an IP address or a local name. Another site cannot point such a host at this server.
 bool IsLocalName(const std::string& host);
 
 }  // namespace lamppost

@@ -407,14 +407,14 @@ void ConnectionGuard::CheckHosts() {
 
 void ConnectionGuard::CheckMemory() {
   const uint64_t bytes_max = options_.process_bytes_max;
-  // Memory that grows goes on growing until the next check, and until the owners have noticed the resets.
+  // Predicts the memory after the next check, when the owners have noticed the resets.
   const auto expect = [&] {
     const uint64_t bytes = ResidentBytes();
     usual_bytes_ = std::min(bytes, (15 * usual_bytes_ + bytes) / 16);
     return bytes + std::min(bytes - usual_bytes_, bytes_max / 6);
   };
   uint64_t expected_bytes = expect();
-  // Freed memory may be the only excess. It goes early, because each phase of a large command frees much.
+  // First returns freed memory to the system, which may suffice: each phase of a large command frees much.
   if (expected_bytes > bytes_max / 8 * 7) {
     ReleaseFreeMemory();
     expected_bytes = expect();
@@ -448,8 +448,8 @@ void ConnectionGuard::CloseSenders(uint64_t excess_bytes, absl::Time now) {
       absl::StrCat("memory is low: the process is reaching --memory-bytes-max, ", options_.process_bytes_max,
                    " bytes; send less at once, or raise that option");
   // The memory of closed unauthenticated clients takes time to return, so the other clients are spared for a
-  // while. That ends far above the limit, or a few unauthenticated clients could shield a client that fills
-  // the memory.
+  // while. Far above the limit, they are not spared. Otherwise a few unauthenticated clients could shield a
+  // client that fills the memory.
   const bool is_far_above = excess_bytes > options_.process_bytes_max / 2;
   // The server's own work, such as a large Redis command, can grow fast but stays within the limit. Clients
   // that have sent little in total are not its cause.
@@ -461,7 +461,7 @@ void ConnectionGuard::CloseSenders(uint64_t excess_bytes, absl::Time now) {
   size_t closed = 0;
   for (const auto& [is_unauthenticated, sent_bytes, entry] : senders) {
     if (!is_unauthenticated && is_own_work) return;
-    // The requests of the other protocols have limits of their own, so they are hardly the cause.
+    // Redis and HTTP requests have limits of their own, so they are hardly the cause.
     if (!is_unauthenticated && !entry->second.is_grpc && !is_far_above) continue;
     if (closed++ >= options_.senders_min && excess_bytes == 0) return;
     if (is_unauthenticated) unauthenticated_blamed_until_ = now + absl::Milliseconds(options_.recent_ms);
@@ -482,7 +482,7 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
                           options_.floods.waiting_bytes_min;
   const uint64_t read_bytes = std::max(sent_bytes - waiting_bytes, connection->read_bytes);
   const bool was_read = read_bytes > connection->read_bytes;
-  // Bytes cause work when the owner reads them. None arrive while it works off a full socket.
+  // Bytes explain work when the owner reads them, not on arrival, because a full socket gets no new ones.
   *explained += (read_bytes - connection->read_bytes) * options_.floods.byte_cost;
   connection->sent_bytes = sent_bytes;
   connection->read_bytes = read_bytes;
@@ -498,8 +498,7 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
   return false;
 }
 
-// Checks are spaced by processor time, so a machine that is slow or busy with other programs gives no
-// strikes.
+// Checks are spaced by processor time, so a slow or busy machine causes no strikes.
 void ConnectionGuard::CheckFloods() {
   const FloodLimits& limits = options_.floods;
   const absl::Duration used = limits.processor_time() - processor_time_;

@@ -110,8 +110,7 @@ class ConnectionGuard {
   void SetCloser(absl::string_view peer, Closer closer);
   // Call it before anything that a closer uses is destroyed.
   void DropClosers();
-  // Reports that a client has authenticated. Unless there are unauthenticated clients, it takes no lock and
-  // does not call `peer`.
+  // Reports that a client has authenticated. If all clients already have, it neither locks nor calls `peer`.
   void Trust(absl::FunctionRef<std::string()> peer);
   // For a connection that passes to another client: it is unauthenticated again, and has sent nothing.
   void ForgetClient(absl::string_view peer);

@@ -12,8 +12,7 @@ namespace lamppost {
 namespace {
 
 constexpr int64_t kRetryMs = 500;
-// Every connection may have this many unread bytes. Clients send several requests before they read a
-// response.
+// Every connection may have this many unread bytes, because clients send several requests before they read.
 constexpr uint64_t kConnectionBytesMin = uint64_t{1} << 20;
 // The same while the budget has no room, so that small calls still succeed.
 constexpr uint64_t kBytesWithoutRoom = uint64_t{16} << 10;

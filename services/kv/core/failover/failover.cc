@@ -14,14 +14,14 @@
 namespace lamppost::kv {
 namespace {
 
-// Of two primaries, the one with the lower id yields only if it has been behind for this long. By then, the
-// other one no longer considers it close.
+// If two primaries meet, the higher id normally yields. The lower id yields only if it has been behind for
+// this long. By then its peer no longer counts it as close, and so does not yield, too.
 constexpr uint64_t kFarBehindMs = 1200;
 // How long clients wait for an undo, before they get errors.
 constexpr uint64_t kUndoWaitMs = 1000;
 
-// Nodes that differ in either number exchange no writes. So a node gets none of the unconfirmed writes of its
-// peer after it has served alone, whichever elections that peer has begun meanwhile.
+// Nodes exchange writes only if both numbers are equal. Suppose that B has served alone, which raises its
+// claims. A's unconfirmed writes then cannot reach B, even if an election raises A's fence to that of B.
 uint64_t ReplicatorFenceOf(const ElectionState& state) {
   return (state.claims << 32) + state.fence;
 }
@@ -34,7 +34,7 @@ bool VotesFor(const Contact& peer, const Origin& candidate) {
   return peer.state().role == Role::kVoter && peer.state().leader == candidate;
 }
 
-// A candidate collects the writes of its voter, so its rank only makes an election short.
+// The rank only saves time. Any candidate is safe, because it first collects the writes of its voter.
 auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& other) {
   const bool is_successor = own.successor == node.node_id || other.successor == node.node_id;
   return std::make_tuple(own.MayStand(), own.loss == Loss::kNone, is_successor, own.is_in_sync,
@@ -64,7 +64,7 @@ Failover::Failover(const FailoverOptions& options, Replicator* replicator, Epoch
   state_.claims = record_.claims;
   state_.is_store_new = record_.is_store_new;
   state_.is_store_blank = record_.is_store_blank;
-  // The previous process may have given a lease just before it ended, unless it had no primary but itself.
+  // The previous process may have given a lease just before it ended, unless it was serving alone.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replicator->options().node_id;
   if (!was_alone && replicator->member_count() > 1) lease_given_ms_ = 0;
@@ -88,7 +88,7 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   return failover;
 }
 
-// A store with a new name cannot claim until a primary has had it in sync.
+// Chooses the store's name for the witness's record. With a new name, it cannot claim until it was in sync.
 //
 // | the store                                       | gets a new name, because                            |
 // | is new or restored                              | it lacks writes                                     |
@@ -96,8 +96,8 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
 // | may have lost power with interval               | it may lack acknowledged writes                     |
 // | may have lost power as the primary of a replica | that replica may have writes which this store lacks |
 //
-// In the last row, the writes are unacknowledged. But only their origin could undo them, so they would merge
-// late with the writes of a node that has served alone.
+// In the last row, the primary may have sent unacknowledged writes before its fsync. It cannot undo writes
+// that it has lost. So if it served alone, they would later merge with its newer writes.
 void Failover::OpenWitness(std::string url) {
   const ReplicatorOptions& options = replicator_->options();
   const bool has_sent_early =
@@ -111,8 +111,8 @@ void Failover::OpenWitness(std::string url) {
 
 // Inputs.
 
-// Suppose that the primary drops this node during a long step here, serves alone, and restarts. The next Step
-// no longer reaches that process, so the news must count at once.
+// Suppose that this node is in a long step, while the primary drops it, serves alone, and restarts. The next
+// Step no longer reaches the process that has claimed. So its heartbeat must end the admission at once.
 void Failover::Receive(Heartbeat heartbeat) {
   is_heartbeat_due_ |= detector_.Receive(std::move(heartbeat));
   if (primary() == nullptr && detector_.latest().state.claims > state_.claims) is_admitted_ = false;
@@ -169,8 +169,8 @@ absl::Status Failover::Force() {
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
   stepped_ms_ = alive_ms_ = now_ms;
-  // A replica follows until it may claim. Otherwise a primary that keeps falling silent for just over the
-  // timeout would never be replaced, but the replica would close its connections each time.
+  // Suppose that the primary keeps falling silent for just over the timeout. The replica would close its
+  // connections each time, but never get to claim. So it keeps following until it may claim.
   detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
   state_.service_level = service_level;
   if (std::exchange(abandons_copy_, false)) {
@@ -183,7 +183,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   UpdateLoss();
   if (replicator_->IsIncarnationDecided()) Decide();
   UpdateInSync();
-  // After the role's decisions. So a node that has just begun to follow ignores a late grant.
+  // This comes after Decide, so that a node which has just become a replica ignores a late grant.
   PursueClaim();
   UpdateInSync();
   AcceptOrphanedParts();
@@ -224,8 +224,8 @@ void Failover::UpdateInSync() {
   state_.is_in_sync = is_admitted_ && !woke_ms_ && replicator_->HasWholeEvents(state_.epoch.primary);
 }
 
-// A replica takes a catch-up of its primary's writes only after it has learned that it is dropped. A
-// candidate has to take those of its voter, and a catch-up that has begun has to end.
+// A catch-up can leave half of a transaction, so a replica refuses one until it has learned that it is
+// dropped. But a candidate must accept one from its voter, and every node must finish one that has begun.
 void Failover::ConfigureReplicator() {
   const Origin& origin = state_.epoch.primary;
   const bool stays_whole =
@@ -259,8 +259,8 @@ void Failover::LeaveNewStore() {
   replicator_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
 
-// Until the node hears its peer, the loss from before its restart remains. Its first echo leaves with the
-// result of this function, so a new store never acts on news from before its own start.
+// Sets the loss for which this node waits: its own, or else its peer's. After a restart, the stored loss
+// stays until the peer is heard. The first echo follows this, so a new peer never sees an older result.
 //
 // Suppose that A has lost its store during a full Sync to B, starts empty, and ends its wait before B
 // returns. A is then no longer new, but it must stop for B's mix of old and new data, too.
@@ -276,8 +276,8 @@ void Failover::UpdateLoss() {
   record_.loss = pending_loss_ == Loss::kUnknown ? Loss::kNone : pending_loss_;
 }
 
-// A node that serves has already shown its data, and goes on. But a node shows nothing during a full Sync,
-// even as the primary.
+// A node that serves has already shown its data to clients, so it reports no loss and goes on. The exception
+// is an orphaned full Sync, because even a primary shows no data during a full Sync.
 Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
   if (replicator_->HasOrphanedFullSync()) return Loss::kRestOfSync;
@@ -285,8 +285,8 @@ Loss Failover::FindOwnLoss() const {
   return FindLossBesideNewStore({*replicator_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
 }
 
-// A peer that has just started does not know yet whether its disk is the one that was in sync, so its claims
-// wait. A new role takes its first step at once.
+// A peer that has just started has no incarnation until it knows whether its disk is the one that was in
+// sync. Until then, this node ignores its fence and its claims. The loop lets a new role step at once.
 void Failover::Decide() {
   if (const Contact* const peer = detector_.peer(); peer != nullptr && peer->origin().incarnation != 0) {
     SettleUnconfirmed(*peer);
@@ -309,8 +309,7 @@ void Failover::Decide() {
 // | this node gets a claim   | it is confirmed; see ServeAlone                                    |
 // | the peer has a new claim | it is undone, before this node adopts the peer's fence             |
 //
-// In a cut without a witness, both nodes get a claim. Both then stay primaries until their writes have
-// merged.
+// In a cut without a witness, both nodes get a claim, and stay primaries until their writes have merged.
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
   const bool have_both_served = has_claim_ && !witness_;
@@ -359,8 +358,8 @@ bool Failover::HasBetterRankThan(const Contact& peer) const {
   return own > other || (own == other && replicator_->me().node_id < peer.node_id());
 }
 
-// The voter has adopted the fence, so it runs no further commands. Its writes at that moment are all that it
-// has.
+// A voter has adopted the candidate's fence, and runs no commands. So its version vector at the time of the
+// vote covers all writes that the candidate has to collect.
 //
 // Suppose that this node's disk is full, and that its healthy peer has voted while it was still starting.
 // This node can never store the voter's writes, so it gives way.
@@ -380,7 +379,8 @@ void Failover::StepAs(Candidate* candidate) {
 }
 
 void Failover::StepAs(Voter*) {
-  // The catch-up of an elected candidate can overtake the heartbeat with its epoch, which has no replica yet.
+  // Suppose that the candidate wins, and that its catch-up overtakes the heartbeat with its new epoch. That
+  // epoch has no in-sync replica yet, so this node is no longer admitted.
   if (!replicator_->HasWholeEvents(state_.leader)) is_admitted_ = false;
   const Contact* const peer = detector_.peer();
   if (!HasRole(peer, Role::kCandidate) || peer->origin() != state_.leader) Become<Waiting>({});
@@ -388,18 +388,18 @@ void Failover::StepAs(Voter*) {
 
 // The replica.
 
-void Failover::StepAs(Follower*) {
+void Failover::StepAs(Replica*) {
   const Contact* const peer = detector_.peer();
   if (HasRole(peer, Role::kPrimary)) return Follow(*peer, /*is_new=*/peer->state().leader != state_.leader);
   BecomeWaiting(absl::StrCat(state_.leader.node_id,
                              peer != nullptr ? " has stepped down" : " is silent or has restarted"));
 }
 
-// A primary drops a node that has restarted before it echoes the new process. So an epoch that includes this
-// node is about this process.
+// Suppose that this node has restarted. The primary drops it from the epoch before it echoes the new process.
+// So an epoch that includes this node admits the present process, not an earlier one.
 void Failover::Follow(const Contact& peer, bool is_new) {
   const ElectionState& other = peer.state();
-  if (is_new) Become<Follower>(other.leader, Follower{detector_.running_ms()});
+  if (is_new) Become<Replica>(other.leader, Replica{detector_.running_ms()});
   const bool is_outdated =
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
@@ -417,7 +417,8 @@ void Failover::StepAs(Primary* primary) {
     is_admitted_ = false;
     return BecomeWaiting("its store has taken a new name");
   }
-  // The witness usually answers within a moment. Once the primary refuses its clients, its replica must too.
+  // With an unknown loss, the primary stays at first, because the witness usually answers within a moment.
+  // Once it refuses its clients, it steps down, so that its replica refuses them, too.
   if (pending_loss_ != Loss::kNone &&
       (pending_loss_ != Loss::kUnknown || route_.kind == Route::Kind::kRefuse)) {
     is_admitted_ = false;
@@ -461,8 +462,8 @@ void Failover::ConfirmWrites() {
 void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   const ElectionState& other = peer.state();
   if (other.role == Role::kPrimary) {
-    // A primary whose set includes this node has just been deposed, and will notice. So has one that has
-    // missed a claim.
+    // Suppose that the peer's epoch still includes this node, or that the peer has missed a claim. The peer
+    // is then the deposed primary, and steps down as soon as it notices that.
     const bool is_deposed = other.epoch.Includes(replicator_->me()) || other.claims < state_.claims;
     if (!is_deposed) ConsiderOtherPrimary(peer, primary);
   } else if (state_.is_stopping && !other.is_stopping) {
@@ -474,8 +475,8 @@ void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   }
 }
 
-// A primary yields once the other one nearly has its writes. If that holds for both, the higher id yields.
-// If both yield all the same, an election follows.
+// After a cut, both nodes can be primaries. A primary yields once its peer nearly has its writes. If that
+// holds for both, the higher id yields. If both yield all the same, an election follows.
 void Failover::ConsiderOtherPrimary(const Contact& other, Primary* primary) {
   const uint64_t now_ms = detector_.running_ms();
   if (!primary->own_lag) {
@@ -549,7 +550,7 @@ void Failover::PursueClaim() {
 // | A    | the first heartbeat without a witness               | it is in sync with a peer that has one  |
 // | B    | its start without its witness, or while it is new   | it is in sync, or A has none either     |
 //
-// Once B is in sync, A has stored B's news, and has ended its claim. So at least one of them always yields.
+// B gets in sync only after A has stored that it yields, and has ended its claim. So one always yields.
 void Failover::CompareWitnesses() {
   bool& yields = record_.yields_to_peer;
   if (const Heartbeat& peer = detector_.latest(); peer.boot_id != 0) {
@@ -591,8 +592,8 @@ Failover::Aim Failover::ChooseAim() const {
     return Aim::kWatch;
   // A new primary may wait as long as its lease before its own claim.
   const uint64_t patience_ms = timeout_ms / 2 + options_.head_start_ms();
-  if (const Follower* const follower = std::get_if<Follower>(&role_))
-    return claim_unless(record_.is_forced || now_ms < follower->since_ms + patience_ms);
+  if (const Replica* const replica = std::get_if<Replica>(&role_))
+    return claim_unless(record_.is_forced || now_ms < replica->since_ms + patience_ms);
   return claim_unless(detector_.peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
 }
 
@@ -616,7 +617,8 @@ Authority Failover::authority() const {
   return witness_ ? Authority::kSole : Authority::kShared;
 }
 
-// A removal may run whenever the write of a client may. A node without a peer has no other writer to fear.
+// Removing an expired value is a write, so only the node that runs the writes of clients may do it. A node
+// without a peer always may, because no other node can extend the value.
 ExpiryDuty Failover::expiry_duty() const {
   const bool serves = primary() != nullptr && route_.kind == Route::Kind::kExecute;
   return serves || replicator_->member_count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
@@ -651,8 +653,8 @@ bool Failover::HasServedAloneLast() const {
   return state_.epoch.in_sync == std::vector{replicator_->me()};
 }
 
-// A node that was admitted had all Redis writes of earlier primaries. So it may have parts of their gRPC
-// writes.
+// When a node was admitted, it had the transactions of all earlier primaries. So only those of the present
+// primary can be incomplete. Any other node has to check all origins.
 bool Failover::HasWholeTransactions() const {
   if (is_admitted_) return replicator_->HasWholeEvents(state_.epoch.primary);
   return absl::c_all_of(replicator_->data_state().received, [this](const VersionVector::Entry& entry) {
@@ -753,7 +755,8 @@ bool Failover::HasInSyncPeer() const {
   return state_.role == Role::kReplica && state_.is_in_sync;
 }
 
-// A replica is admitted only when it has all earlier writes, so it suffices to withhold the lease.
+// A primary that may not serve must not reply, and ending its lease suffices for that. It gets the lease back
+// only with a claim, or with a replica that has all earlier writes.
 Clearance Failover::clearance() const {
   if (primary() == nullptr) return Clearance();
   Clearance clearance = primary()->in_sync_set.clearance();
@@ -761,14 +764,14 @@ Clearance Failover::clearance() const {
   return clearance;
 }
 
-// A silent peer may be cut off rather than dead, and take writes. During the lease, it has no claim.
+// A silent peer may be cut off rather than dead, and may accept writes. Only the lease rules that out.
 bool Failover::HasAllWrites(uint64_t now_ms) const {
   if (replicator_->member_count() == 1) return true;
   return primary() != nullptr && primary()->in_sync_set.HasWritesOfReplica() &&
          now_ms < clearance().lease_ends_ms;
 }
 
-// With a witness, only one of the two nodes keeps writes that the other lacks.
+// With a witness, the peer undoes the writes that this node lacks, so they have no lasting effect.
 bool Failover::KnowsAllRequests(uint64_t now_ms) const {
   return witness_ || HasAllWrites(now_ms);
 }
@@ -874,7 +877,7 @@ void Failover::WriteTo(Output* output) {
 // Heartbeats.
 
 std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
-  // A fresh echo must not vouch for the state from before a pause that only the next Step notices.
+  // After a long pause, the node may have been dropped. It sends no echo until a Step has noticed the pause.
   if (kept_alive_ms_ >= alive_ms_ + options_.long_pause_ms()) return std::nullopt;
   if (!is_heartbeat_due_ && state_ == sent_state_ && alive_ms_ - sent_ms_ < options_.heartbeat_ms())
     return std::nullopt;
@@ -884,7 +887,7 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   if (!index || !replicator_->peers()[*index].has_answered()) return std::nullopt;
-  // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
+  // Otherwise a restarted peer would wait for this node's vote, and an undo on a full disk may never end.
   if (replicator_->IsUndoing()) return std::nullopt;
   sent_ = {*index,
            {.sender = replicator_->me(),
@@ -909,9 +912,10 @@ void Failover::AddEcho(Heartbeat* heartbeat) {
   if (peer != nullptr && state_.GivesLease(heartbeat->sender)) lease_given_ms_ = peer->reached_ms;
 }
 
-// An echo is a promise about the state beside it. So a node whose state has changed, but is not stored yet,
-// only repeats its latest heartbeat. That restarts the timeout of its peer, which is always safe. After a
-// long pause, the state is in doubt until the next Step, too.
+// The peer takes a new echo as proof that the state in the same heartbeat still holds. Suppose that this
+// state has changed but is not stored yet, or that the node has had a long pause since its latest Step. The
+// node then only repeats its latest heartbeat, with the old echo. That restarts the peer's timeout, which is
+// always safe, but it renews no lease.
 Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   Liveness liveness;
   const bool has_paused = now_ms >= alive_ms_ + options_.long_pause_ms();
@@ -936,8 +940,8 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   return liveness;
 }
 
-// A returning peer needs several groups of this node to find its primary. A lease may lapse for a moment on a
-// busy machine.
+// A returning peer needs several groups of this node to find its primary, so it cannot wait for a long
+// command. A lease that has only just lapsed is no reason to abort, because that happens on a busy machine.
 const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
   if (state_.is_stopping || (primary() != nullptr && primary()->resignation)) return "the primary hands over";
   if (primary() == nullptr || replicator_->member_count() == 1) return nullptr;

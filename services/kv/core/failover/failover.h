@@ -4,7 +4,7 @@
 // docs/internals/protocol.md the rules.
 //
 // | role      | becomes   | when                                                                |
-// | any other | Follower  | it reaches a primary                                                |
+// | any other | Replica   | it reaches a primary                                                |
 // | Waiting   | Candidate | it reaches its peer, and has the better rank                        |
 // | Waiting   | Voter     | its peer is a candidate; of two candidates, the higher id votes     |
 // | Candidate | Primary   | it has the vote and all writes of its peer                          |
@@ -117,7 +117,7 @@ class Failover {
   using Aim = Witness::Aim;
   using Severity = FailoverReport::Severity;
 
-  // A primary's way out.
+  // A hand-over in progress.
   struct Resignation {
     std::string successor;  // Empty: the peer, if it is still there.
     std::string why;
@@ -139,7 +139,7 @@ class Failover {
     std::optional<Resignation> resignation;
     std::optional<LagMeter> own_lag;  // While the peer is a primary, too.
   };
-  struct Follower {
+  struct Replica {
     uint64_t since_ms;
   };
 
@@ -164,7 +164,7 @@ class Failover {
   void StepAs(Candidate* candidate);
   void StepAs(Voter* voter);
   void StepAs(Primary* primary);
-  void StepAs(Follower* follower);
+  void StepAs(Replica* replica);
 
   bool MayStand() const { return state_.MayStand() && pending_loss_ == Loss::kNone; }
   bool HasBetterRankThan(const Contact& peer) const;
@@ -215,7 +215,7 @@ class Failover {
   FailoverReport report_;
   std::optional<Witness> witness_;
 
-  std::variant<Waiting, Candidate, Voter, Primary, Follower> role_;
+  std::variant<Waiting, Candidate, Voter, Primary, Replica> role_;
   ElectionState state_;
   EpochRecord record_;                        // The copies of state_ in it are current only in WriteTo.
   std::optional<EpochRecord> stored_record_;  // By this process.
@@ -224,7 +224,7 @@ class Failover {
 
   Aim aim_ = Aim::kWatch;
   bool has_claim_ = false;    // Only with Aim::kClaim, and then the node is the primary. It is never stored.
-  bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
+  bool is_admitted_ = false;  // The latest epoch that this process has seen includes it.
   bool has_stopped_ = false;
   bool abandons_copy_ = false;    // From Force until the next Step.
   bool has_begun_blank_ = false;  // As in FailoverReport::Situation.
@@ -241,7 +241,7 @@ class Failover {
   std::optional<uint64_t> lease_given_ms_;
   uint64_t served_ms_ = 0;  // When the node's clients last had a primary that may serve.
 
-  // The latest heartbeat, and the state that it has or would have had without a peer.
+  // The latest heartbeat. Its state and time are also set if there was no peer to send it to.
   std::optional<OutgoingHeartbeat> sent_;
   ElectionState sent_state_;
   uint64_t sent_ms_ = 0;

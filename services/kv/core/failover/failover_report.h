@@ -1,4 +1,4 @@
-// The words of Failover: its status, and its lines for the log. Nothing here influences a decision.
+// Produces the status and the log lines of Failover. Nothing here influences a decision.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_REPORT_H_

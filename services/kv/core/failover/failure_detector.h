@@ -1,7 +1,7 @@
 // Tells whether this node reaches its peer, and keeps the peer's latest heartbeat.
 //
 // A node *reaches* its peer while the peer's heartbeats echo ever newer ones of the node, so both directions
-// must work. Only silence that the node could have heard counts against its peer:
+// must work. The peer's silence counts only while this node is able to listen:
 // - Timeouts use the *running time*, which skips the pauses and the long steps of this node.
 // - They begin again after the node was *deaf*. A deaf node runs, but exchanges no heartbeats: it undoes
 //   writes, or is not a member.

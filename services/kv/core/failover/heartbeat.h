@@ -70,13 +70,13 @@ struct ElectionState {
   Loss loss = Loss::kNone;  // Of its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
-  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives
-  // none, so that a primary which cannot serve does not keep it from claiming.
+  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives no
+  // lease. Otherwise it could never claim beside a primary that sends heartbeats but may not serve.
   bool GivesLease(const Origin& self) const { return role == Role::kReplica && epoch.Includes(self); }
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };
 
-// Identifies a heartbeat to its sender.
+// Names a received heartbeat, so that its sender learns that it has arrived.
 struct Echo {
   uint64_t boot_id = 0;
   uint64_t sent_ms = 0;
@@ -90,7 +90,7 @@ struct Heartbeat {
   uint64_t sequence = 0;  // Rises with each heartbeat of the process.
   uint64_t sent_ms = 0;   // On the sender's monotonic clock. Failover::KeepAlive can repeat it.
   Echo heard = {};        // The latest heartbeat that the sender has received from the receiver.
-  // The sent_ms of the latest of them that has restarted the sender's timeout. 0: none.
+  // The sent_ms of the latest such heartbeat that has restarted the sender's timeout. 0: none.
   uint64_t lease_ms = 0;
   uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
   ElectionState state;

@@ -46,7 +46,7 @@ InSyncSet::InSyncSet(const FailoverOptions* options, const Replicator* replicato
   UpdateClearance();
 }
 
-// A counter of 0 also needs a position that is not confirmed from the start.
+// The position is one above the counter, so that the replica has to confirm even a primary without writes.
 uint64_t InSyncSet::position() const {
   return std::max(first_counter_, replicator_.last_written_counter()) + 1;
 }
@@ -101,8 +101,8 @@ void InSyncSet::RenewLease(uint64_t now_ms) {
   clearance_.lease_ends_ms = LeaseEndsMs();
 }
 
-// On a slow link, each echo arrives after its lease has ended. If such echoes kept the replica in the set, no
-// reply would ever leave.
+// Suppose that the link is so slow that each echo arrives after its lease has ended. No reply could ever
+// leave. So a late echo does not keep the replica in the set.
 void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
   if (!Follows(contact)) return;
   if (contact.state().GivesLease(contact.origin()))
@@ -113,7 +113,7 @@ void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
   if (!follower_.is_late) follower_.followed_ms = detector_.running_ms();
 }
 
-// A follower is not behind as long as this node's own disk has not caught up either.
+// The replica's lag counts only writes that this node has made confirmable, so a slow disk here adds none.
 void InSyncSet::Observe(const Contact& contact) {
   const uint64_t now_ms = detector_.running_ms();
   follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()), replicator_.confirmable());
@@ -147,8 +147,8 @@ bool InSyncSet::HasCaughtUp(const Contact& contact) const {
          peer.report().incoming.At(self) <= detector_.CounterAt(contact, self);
 }
 
-// An in-sync replica that needs a catch-up refuses it, and so confirms nothing. It is not dropped sooner,
-// because only the timeout ensures that this node has heard of an election.
+// Suppose that an in-sync replica needs a catch-up. It refuses that, confirms nothing, and is dropped after
+// the timeout. Dropping it sooner is unsafe, because this node may not have heard of an election yet.
 const char* InSyncSet::WhyDrop(const Contact& contact) const {
   const uint64_t now_ms = detector_.running_ms();
   if (contact.state().is_stopping) return "is stopping";
@@ -187,7 +187,7 @@ void InSyncSet::Drop() {
   follower_.lag = LagMeter();
 }
 
-// The limit outlasts a broken connection, which is common on an overloaded link.
+// The throttle stays on across a broken connection, because an overloaded link often breaks.
 bool InSyncSet::AreRepliesHeldBack() {
   if (state() != State::kOut || IsPeerClose()) follower_.throttle = Throttle();
   const Contact* const contact = ContactOfFollower();

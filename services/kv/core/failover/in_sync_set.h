@@ -1,7 +1,7 @@
 // The primary's view of its replica: whether it confirms the writes, and when it is dropped or admitted.
 //
 // | transition | from     | to       | when the replica                                                   |
-// | Join       | kOut     | kJoining | follows, is less than a second behind, and has served its delay    |
+// | Join       | kOut     | kJoining | follows, is less than a second behind, and has waited its delay    |
 // | Admit      | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
 // | Drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
 //
@@ -55,7 +55,7 @@ class InSyncSet {
   // When a replica that is out may join.
   enum class Rejoin {
     kAfterDelay,
-    kAtOnce,  // A primary that cannot serve without it has nothing to protect.
+    kAtOnce,  // Without a delay, because the primary cannot serve without the replica.
     kNever,   // The two would serve without some acknowledged writes; see loss.h.
   };
   // Returns the reason for a change of members(), or nothing.

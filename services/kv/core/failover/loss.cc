@@ -10,13 +10,14 @@
 namespace lamppost::kv {
 namespace {
 
-// Whether the node has a part of a catch-up that the peer cannot complete, and that neither has accepted.
+// Suppose that a catch-up is interrupted, and that its sender loses its disk. The received parts are then
+// *orphaned*. Returns whether the node has such parts that neither it nor its peer has accepted as data.
 bool HasOrphanedParts(const LossEvidence& evidence) {
   const Heartbeat& peer = evidence.detector.latest();
   VersionVector settled = evidence.replicator.version_vector();
   settled.RaiseAll(evidence.record.accepted_parts);
   settled.RaiseAll(peer.accepted_parts);
-  // A heartbeat can be older than the parts, so the answers to Syncs count, too.
+  // The latest heartbeat can be older than the parts, so the peer's answers to Syncs count, too.
   for (const Peer& member : evidence.replicator.peers()) {
     if (member.is_retired()) continue;
     settled.RaiseAll(member.report().version_vector);
@@ -26,7 +27,7 @@ bool HasOrphanedParts(const LossEvidence& evidence) {
   return !evidence.replicator.data_state().received.IsCoveredBy(settled);
 }
 
-// Whether the node's latest news is that an earlier store of the peer has served without it.
+// Whether the node's latest epoch shows that an earlier store of the peer has served without it.
 bool WasDropped(const LossEvidence& evidence) {
   const Epoch& epoch = evidence.state.epoch;
   const auto is_self = [&](const Origin& node) {
@@ -36,13 +37,14 @@ bool WasDropped(const LossEvidence& evidence) {
          absl::c_none_of(epoch.in_sync, is_self);
 }
 
-// Whether an earlier store of the peer may have got a claim after it was last in sync with this one. That is
-// not so if this node has claimed since, as a single node has before it gets a peer and a witness.
+// Whether the peer's lost store may have got a claim after the two were last in sync. That is impossible if
+// this node has had the latest claim, as has a single node that later gets a peer and a witness.
 bool MayPeerHaveClaimed(const LossEvidence& evidence) {
   return !evidence.state.is_store_new && !evidence.record.has_claimed_last;
 }
 
-// Returns the loss from an earlier step or process, if this node still has to report it.
+// Returns the loss that an earlier step or process has stored, unless it is the peer's loss or has ended. A
+// loss of both stores ends when an operator gives one of the nodes data.
 Loss StoredLoss(const LossEvidence& evidence, bool are_both_blank) {
   const Loss stored = evidence.record.loss;
   if (stored == Loss::kBothStores) return are_both_blank ? stored : Loss::kNone;
@@ -55,15 +57,15 @@ Loss StoredLoss(const LossEvidence& evidence, bool are_both_blank) {
 
 // The first row that applies decides:
 //
-// | the node                                          | lacks                                     |
-// | has stored a loss that its peer does not report   | the same, unless a restore has ended it   |
+// | this node                                         | lacks                                     |
+// | has stored a loss that its peer does not report   | those writes, unless that loss has ended  |
 // | is not in sync, and has orphaned parts            | the rest of that Sync                     |
 // | has seen its peer run without the witness         | the writes of the peer's earlier store    |
 // | has not read the record since the peer's start    | an unknown amount; but see below          |
 // | finds its id in the record, and is not new itself | nothing, even if its store has a new name |
 // | finds any other names in the record               | the writes of the peer's earlier store    |
 // | is blank like its peer, but they are registered   | the writes of both earlier stores         |
-// | has no record, and knows that it was dropped      | the same                                  |
+// | has no record, and knows that it was dropped      | the writes of the peer's earlier store    |
 // | has a witness that has lost the record            | an unknown amount                         |
 // | otherwise                                         | nothing                                   |
 //
@@ -87,8 +89,8 @@ Loss FindLossBesideNewStore(const LossEvidence& evidence) {
   return evidence.witness != nullptr && MayPeerHaveClaimed(evidence) ? Loss::kUnknown : Loss::kNone;
 }
 
-// The node that has found the loss has the data that is left. A new store can only have a copy of it. Two
-// blank stores find their loss one after the other, and the answer must not change in between.
+// The node to force is the one that has found the loss, because it has the remaining data. Two blank stores
+// find their loss one after the other. The answer must not change in between, so the lower id decides there.
 bool IsNodeToForce(const Origin& self, const ElectionState& own, const Heartbeat& peer) {
   const bool has_lower_id = self.node_id < peer.sender.node_id;
   if (own.loss == Loss::kBothStores || peer.state.loss == Loss::kBothStores) return has_lower_id;

@@ -1,10 +1,10 @@
 // Finds out whether acknowledged writes have gone with a lost store. A pair that knows of such a loss does
 // not serve until an operator accepts it (Failover::Force).
 //
-// A store is *new* until it has served or has been in sync. Two stores that are not new have all acknowledged
-// writes between them, because a store gets in sync only while no loss is pending. So the question arises
-// only beside a new store, which has taken the place of a lost one. A new store is *blank* unless it began
-// with data. If both are blank, only the witness can tell whether they are the first ones at their addresses.
+// Suppose that A serves alone, loses its disk, and starts empty. B then lacks acknowledged writes. Such a
+// loss always involves a *new* store, which has neither served nor been in sync, because a store gets in sync
+// only while no loss is pending. A new store is *blank* unless it began with data. If both stores are blank,
+// only the witness can tell whether an earlier pair has served at their addresses.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_LOSS_H_
@@ -18,7 +18,7 @@
 
 namespace lamppost::kv {
 
-// What one node knows.
+// The knowledge of one node.
 struct LossEvidence {
   const Replicator& replicator;
   const ElectionState& state;
@@ -27,7 +27,7 @@ struct LossEvidence {
   const Witness* witness;  // May be null.
 };
 
-// Returns what this node's store lacks, and the new store of its peer cannot bring back.
+// Returns the kind of acknowledged writes that neither this store nor the peer's new one has.
 // REQUIRES: the latest heartbeat of the peer says that its store is new.
 Loss FindLossBesideNewStore(const LossEvidence& evidence);
 

@@ -15,14 +15,12 @@ struct FailoverOptions {
   static constexpr uint64_t kTimeoutMinMs = 1000;
   // After a longer outage, the kernel closes the tunnels anyway; see SetKeepalive.
   static constexpr uint64_t kTimeoutMaxMs = 30'000;
-  // A long timeout does not slow the heartbeats, because they also renew the lease of a peer with a short
-  // one.
+  // Heartbeats stay frequent with a long timeout, because the peer may have a short one, and a short lease.
   static constexpr uint64_t kHeartbeatMaxMs = 100;
 
   // A node is lost after this time without a heartbeat. Only time in which the observer was running counts.
   uint64_t timeout_ms = 2000;
-  // How long a node without a primary and a witness waits for a peer that may have newer writes. UINT64_MAX:
-  // for ever.
+  // How long a node without primary and witness waits for a peer with newer writes. UINT64_MAX: for ever.
   uint64_t wait_ms = 30'000;
   // A store that has neither served nor been in sync waits for ever, whatever wait_ms is.
   bool awaits_first_sync = false;

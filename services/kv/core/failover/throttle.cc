@@ -5,8 +5,8 @@
 
 namespace lamppost::kv {
 
-// Only a busy link shows what it can carry. A message can take longer than a period, so each measurement ends
-// with a delivery. A link that has never delivered is broken, and waiting does not help.
+// Measures the link's capacity, which shows only while the link is busy. A message can take longer than a
+// period, so a measurement ends with a delivery. Without any delivery, the link is broken, not slow.
 void Throttle::MeasureLink(uint64_t now_ms, const Traffic& traffic) {
   const uint64_t before = std::exchange(delivered_bytes_, traffic.delivered_bytes);
   if (!traffic.is_link_busy || delivered_bytes_ < before) return measurement_.reset();

@@ -18,7 +18,7 @@ void UnconfirmedKeys::Add(Commit commit, const Route& route) {
   if (route.kind == Route::Kind::kTunnel) commit.keys.clear();
   if (commit.keys.empty()) commit.fsync = 0;
   if (std::exchange(route_version_, route.version) != route.version) {
-    // The new position covers the earlier writes. With a new incarnation, it can be lower than theirs.
+    // The new position covers the earlier commits, but can be lower than theirs after a new incarnation.
     for (Commit& earlier : commits_) earlier.position = 0;
     first_of_route_ = latest() + 1;
   } else if (commit.keys.empty()) {

@@ -154,20 +154,20 @@ void Witness::OnWritten() {
   Pause();
 }
 
-// The peer may have won a claim without this node's knowledge. Its echo proves that it has given up each
-// claim that the read has seen. A later claim and the release have the same condition, so one of them fails.
+// Suppose that the peer has won a claim unnoticed. Its echo of a heartbeat from after the read proves that it
+// has given that claim up. A later claim has the same condition as the release, so one of the two fails.
 std::string Witness::ReleaseAfterEcho() {
-  const Contact* const replicator = peer();
-  if (replicator == nullptr || !SharesWitness(*replicator) || !SharesFinalId(*replicator)) return "";
-  const ElectionState& other = replicator->state();
+  const Contact* const replica = peer();
+  if (replica == nullptr || !SharesWitness(*replica) || !SharesFinalId(*replica)) return "";
+  const ElectionState& other = replica->state();
   const bool follows = other.role == Role::kReplica && other.leader == replicator_.me() && other.is_in_sync;
-  if (!follows || replicator->latest.heard.sent_ms <= read_ms_) return "";
+  if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
   if (MustRegister()) {
     Call(Phase::kRegistering, {});
     return "";
   }
-  Write({store_, StoreNameOf(*replicator)});
-  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replicator))) return "";
+  Write({store_, StoreNameOf(*replica)});
+  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
   return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
                       "; if they were lost without a copy, so are the latest acknowledged writes");
 }

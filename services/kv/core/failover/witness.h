@@ -1,5 +1,5 @@
-// One node's dealings with the witness: it watches the record, claims the right to serve alone, and releases
-// that right. docs/internals/protocol.md explains the rules.
+// A node's client of the witness: it watches the record, claims the right to serve alone, and releases that
+// right. docs/internals/protocol.md explains the rules.
 //
 // The record names the *stores* that have every acknowledged write. Each write of the record is conditional
 // on the version that the node has just read. This is the configuration manager of W. Lin et al., "PacificA:
@@ -9,15 +9,15 @@
 // | watches         | is anything            | nothing                                                 |
 // | wants a claim   | names its store        | "only me", even if the record says so; success wins     |
 // | wants a claim   | is anything else       | nothing                                                 |
-// | has a claim     | names nobody           | "only me", because the witness has a new disk           |
+// | has a claim     | names no store         | "only me", because the witness has a new disk           |
 // | is forced       | is not "only me"       | "only me"                                               |
 // | releases        | is not "both"          | "both", once its replica has echoed a later heartbeat   |
 //
 // A claim ends if the record names only other stores: an operator has replaced the node or forced its peer.
 // The primary also writes "both" again every few seconds, to notice a witness that can only read.
 //
-// In the last three rows, an absent record is first created naming nobody. A late "if absent" can succeed at
-// a new disk of the witness, so it must not name a store.
+// In the last three rows, an absent record is first created empty. A late "if absent" can succeed at a new
+// disk of the witness, so it must not name a store.
 //
 // Empty stores draw a new cluster id, and so do not find the record of the stores that they replace. A node
 // that releases or has a claim therefore also *registers* the addresses of the pair, in a key of their own.
@@ -44,7 +44,7 @@
 
 namespace lamppost::kv {
 
-// Reads or writes the cluster's record. A new call makes the answer to the previous one obsolete. Calls and
+// Reads or writes the pair's record. A new call makes the answer to the previous one obsolete. Calls and
 // answers may be lost or delayed without limit.
 struct WitnessCall {
   uint64_t id = 0;

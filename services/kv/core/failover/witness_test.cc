@@ -656,12 +656,12 @@ TEST_F(NewPeerTest, PrimaryWithoutAClaimTrustsNoReadFromBeforeTheStartOfItsPeer)
   Pass(1100, std::nullopt);
   const WitnessCall early = call_.value();
   RestartB();
-  const ElectionState follower = NewB(Role::kReplica, cluster_.replicator(0).me());
+  const ElectionState replica = NewB(Role::kReplica, cluster_.replicator(0).me());
   a_->Receive(WitnessAnswer{early.id, absl::OkStatus(), kIncarnation, version_, Both()});
-  Pass(2500, follower);
+  Pass(2500, replica);
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
 
-  ShowTwice("B/0000000000000001", follower);
+  ShowTwice("B/0000000000000001", replica);
   EXPECT_EQ(a_->state().role, Role::kWaiting);
 }
 
@@ -681,10 +681,10 @@ TEST_F(NewPeerTest, PrimaryThatHasLostItsReplicaTakesNoNewOneWithoutARecord) {
   ElectA();
   Pass(2500, std::nullopt);
   RestartB();
-  const ElectionState follower = NewB(Role::kReplica, cluster_.replicator(0).me());
-  Pass(500, follower);
-  ShowTwice("", follower);
-  Pass(2500, follower);
+  const ElectionState replica = NewB(Role::kReplica, cluster_.replicator(0).me());
+  Pass(500, replica);
+  ShowTwice("", replica);
+  Pass(2500, replica);
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
 }
 

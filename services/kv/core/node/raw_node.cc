@@ -89,7 +89,7 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
   RunReadOnly();
 }
 
-// A replica would not notice a client that writes at the primary before the merged versions arrive there.
+// Only the primary merges a rescue. A replica would miss the writes of clients that happen meanwhile.
 absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
   if (failover_ != nullptr && failover_->route().kind == Route::Kind::kTunnel) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
@@ -135,7 +135,7 @@ bool RawNode::MustDefer() const {
   return IsOverloaded() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
 }
 
-// Evictions and the writes of the peer may keep some commit unconfirmed all the time, hence the limit.
+// A long write waits for confirmations only until it is due, because evictions and merges may never pause.
 bool RawNode::MayRunFirstWaiting() const {
   if (waiting_.empty() || MustDefer()) return false;
   if (!waiting_.front().is_long) return true;
@@ -172,7 +172,7 @@ void RawNode::Run(Write write) {
   AnnounceKeyChanges();
 }
 
-// Runs after each write, so that a blocked reader sees an entry that the next write removes.
+// Runs after each write, so that a blocked reader sees a new entry before the next write can remove it.
 void RawNode::RunReadOnly() {
   while (!read_only_.empty()) {
     const uint64_t began_us = host_.now_us();
@@ -267,12 +267,11 @@ absl::Status RawNode::CommitAndFsync() {
 
 // Long steps.
 
-// A step without progress gets as long as an fsync. It may be one, because RocksDB syncs when it begins a new
-// log.
+// A step counts as hanging only after the time for an fsync, because RocksDB runs one when it begins a log.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
-  // The plan of a large undo sends no heartbeats, but is no hang.
+  // Failover::Step takes long while it plans a large undo. The node is then alive, but sends no heartbeats.
   if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();
   feed();
   return failover_->KeepAlive(NowMs());

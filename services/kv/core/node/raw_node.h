@@ -1,6 +1,6 @@
 // A whole node without its threads, sockets and clocks. It owns the replicator, the fail-over and the
-// pipeline of commits, and decides everything: when a write runs, when output may leave, what a short disk
-// refuses, and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
+// pipeline of commits, and decides everything: when a write runs, when output may leave, which writes a short
+// disk refuses, and whether the node counts as alive. The name and the shape follow RawNode of etcd-io/raft.
 //
 // Its *host* only moves bytes and time. It changes the node through named inputs, and sees the parts as
 // read-only views. The server's Driver, the simulator, the golden cluster and the fuzzer are hosts. Each runs
@@ -130,8 +130,7 @@ class RawNode {
   Output* Stage();
   // Begins and stages the last group of an orderly shutdown; see Replicator::ReleaseClock.
   Output* StageLast();
-  // For UnconfirmedKeys. Call it between Stage and Commit, because reads can see a write once its commit
-  // begins.
+  // For UnconfirmedKeys. Call it between Stage and Commit, because reads see a write once its commit begins.
   UnconfirmedKeys::Commit StagedCommit() const;
   // Returns the Syncs that the host may send before Commit.
   std::vector<OutgoingMessage> TakeEarlySyncs() { return pipeline_.TakeEarlySyncs(&output_); }
@@ -159,8 +158,7 @@ class RawNode {
   void Receive(LinkId link, const SyncMessage& message);
   void NoteFrame(uint64_t frame) { replicator_->NoteFrame(frame); }
   void InboundDown(LinkId link) { replicator_->InboundDown(link); }
-  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) while the other node of a pair runs the
-  // commands.
+  // As Replicator::Rescue. FAILED_PRECONDITION (NOT_PRIMARY) at the replica of a pair.
   absl::StatusOr<bool> Rescue(RescuePart part);
   void Prefetch(absl::Span<const absl::string_view> keys) { replicator_->Prefetch(keys); }
   void ReserveClock(uint64_t counter) { replicator_->ReserveClock(counter); }

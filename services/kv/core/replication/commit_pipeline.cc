@@ -14,7 +14,7 @@ constexpr uint64_t kDirtyBytesMax = uint64_t{8} << 20;
 
 }  // namespace
 
-// They are those that would leave right after the commit. A trace names its messages before they leave.
+// These Syncs would leave right after the commit anyway. With a trace, they wait until it has named them.
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
   const bool waits_for_fsync = output->urgency == Urgency::kMustBeStable || urgent_ > fsynced_;

@@ -49,7 +49,7 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   if (undo_log_.forgotten_counter() > state_.final_undoable_counter) {
     state_.final_undoable_counter = undo_log_.forgotten_counter();
     group_->changes_state = true;
-    // The replies that the peer has not confirmed leave now, and OwedWrites must know that after a crash.
+    // Replies now leave without the peer's confirmation. OwedWrites must still know that after a crash.
     if (!may_delay_clean_up) group_->output.urgency = Urgency::kMustBeStable;
   }
   if (has_only_undo_log && !batch->empty() && group_->output.urgency == Urgency::kAsConfigured)

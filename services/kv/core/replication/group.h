@@ -1,5 +1,4 @@
-// The group of inputs that a replicator is processing. All parts of the replicator share its time and its
-// output.
+// The group of inputs that a replicator is processing. All of its parts share the group's time and output.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
 
@@ -50,8 +49,7 @@ struct Output {
   absl::Status damage;
 };
 
-// The present group. The parts of the replicator read the time and add to the output, but none reads the
-// output.
+// The present group. The replicator's parts read the time and add to the output, but never read it.
 struct Group {
   uint64_t now_ms = 0;   // Never falls.
   uint64_t unix_ms = 0;  // The wall clock, which may jump.

@@ -15,8 +15,7 @@
 namespace lamppost::kv {
 namespace {
 
-// The highest valid number of dropped entries. No node can reach it, and the sum of all nodes does not
-// overflow.
+// The highest valid number of dropped entries. No node reaches it, and the sum of all does not overflow.
 constexpr uint64_t kDroppedMax = uint64_t{1} << 50;
 // The number of entries that one event can delete.
 constexpr size_t kDeletedMax = 200;

@@ -62,7 +62,7 @@ void LocalNode::AdaptBlock() {
   period_ms_ = group_->now_ms;
   period_reservations_ = 0;
   if (block_ == kBlockMin || used >= block_ / 8) return;
-  // The end of its fsync would raise the clock's limit above the stored one.
+  // If a reservation is in progress, the end of its fsync would raise the clock's limit above the stored one.
   const bool is_reserving = clock_->limit() < state_.clock_limit;
   if (is_reserving) return;
   block_ = std::max(kBlockMin, 4 * used);
@@ -101,7 +101,7 @@ template void LocalNode::Follow(const SyncMessage& message);
 template void LocalNode::Follow(const SyncAnswer& message);
 
 void LocalNode::Stamp(const std::string& receiver, SyncMessage* message) {
-  // The clock of an idle cluster stands still.
+  // The clocks of idle nodes stand still.
   const bool is_event = !EntriesOf(*message).empty();
   Sign(is_event ? Tick() : clock_->now(), message);
   if (!is_event || !tracer_.IsOn()) return;

@@ -392,9 +392,9 @@ bool Membership::IsInForeignCluster() const {
   return has_foreign_seed;
 }
 
-// A cluster with a final id has met all of its first members, and they have had that id. So this store is a
-// new disk, or belongs to a node that is being added, or is foreign. A new disk has not moved, and the
-// cluster knows no incarnation of a new member.
+// Suppose that the peer has a final id, which all of its first members had, and that this store lacks it. The
+// store is then a new disk, a node that is being added, or foreign. It is neither of the first two if it has
+// moved and the peer knows an incarnation of its node.
 bool Membership::IsOutsiderTo(const SyncAnswer& answer) const {
   return has_moved_ && answer.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value &&
          answer.version_vector.NewestIncarnation(options_.node_id) != 0;

@@ -1,4 +1,5 @@
-// The members of the cluster: how they are reached, which process speaks for each one, and what they have.
+// The members of a cluster or pair: how they are reached, which process speaks for each one, and what they
+// have.
 //
 // Members come from --peers, which contains addresses, and from membership records, which name nodes and
 // replicate like all other data. A peer is a member other than this node.

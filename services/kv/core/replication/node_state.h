@@ -17,7 +17,7 @@ enum class NodeState : uint8_t {
   kDecidingIncarnation,  // Asks the other members about its stored incarnation.
   kFilling,              // A peer sends it the complete data.
   kNotAMember,           // Waits for 'member add'.
-  kRemoved,              // Permanently removed from the cluster.
+  kRemoved,              // Permanently removed from the members.
   kCatchingUp,           // Waits for the writes that it has missed while it was down or full.
   kJoining,              // Since its start, it has been neither in sync nor the primary; see Failover.
   // Its disk has stalled, or its Redis clients wait for a primary or its lease. Only in Driver::health.

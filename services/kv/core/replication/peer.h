@@ -1,4 +1,4 @@
-// Another member of the cluster as this node knows it: its identity, its latest answer, and the link to it.
+// Another member as this node knows it: its identity, its latest answer, and the link to it.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_

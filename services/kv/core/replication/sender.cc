@@ -23,7 +23,7 @@ constexpr uint64_t kBackgroundChunks = 4;
 constexpr uint64_t kBacklogWindows = 4;
 // Clients wait. One window of the unconfirmed pushes is already on its way.
 constexpr uint64_t kCongestedWindows = kBacklogWindows + 1;
-// The backlog gives up on the follower. Only writes that cannot wait, such as merges, lead here.
+// The backlog drops unconfirmed pushes, too. Only writes that cannot wait, such as merges, fill it so far.
 constexpr uint64_t kOverfullWindows = 2 * kBacklogWindows;
 
 // After this time, a peer that was too small gets another chance. Later writes may have replaced most of the

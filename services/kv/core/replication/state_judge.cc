@@ -23,8 +23,7 @@ StateJudge::StateJudge(const Replicator* replicator, uint64_t now_ms)
 // | is damaged, or rejects writes          | kImpaired | the same                                   |
 // | otherwise                              | kNormal   | kServing                                   |
 //
-// A full node serves so that its clients can read and delete. A new node has nothing for them, so it stays in
-// kDiskFull.
+// A full node serves so that clients can read and delete. A new one has no data, so it stays in kDiskFull.
 NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>& answers) {
   now_ms_ = now_ms;
   NoteAnswers(answers);

@@ -1,9 +1,9 @@
 // Finds the keys whose versions lie between two version vectors, in ascending order of their counters.
 //
 // The search reads the log (write_log.h) if that reaches back far enough. Otherwise it scans the records in
-// the order of their keys. Neither source is ordered by counter, so the search sorts. What does not fit into
-// memory goes to the store's scratch space in sorted runs, which are merged afterwards (D. Knuth, "The Art of
-// Computer Programming", volume 3, section 5.4). So the source is read once.
+// the order of their keys. Neither source is ordered by counter, so the search sorts. Entries that do not fit
+// into memory go to the store's scratch space in sorted runs, which are merged afterwards (D. Knuth, "The Art
+// of Computer Programming", volume 3, section 5.4). So the source is read once.
 //
 // Without room there, the search works in *passes*: each pass reads the source and keeps the lowest remaining
 // counters that fit.

@@ -57,8 +57,7 @@ class Collections {
   // As in ReplicatorOptions.
   void set_page_bytes(size_t bytes) { pages_.page_bytes = bytes; }
 
-  // The first error of the index. The index may then contradict the versions, so the group must not be
-  // committed.
+  // The first error of the index. It may then contradict the versions, so the group must not be committed.
   const absl::Status& status() const { return status_; }
 
   const std::map<std::string, Loaded, std::less<>>& loaded() const { return loaded_; }
@@ -79,8 +78,7 @@ class Collections {
                  const std::optional<Hash128>& part_after);
   void OnHeader(const std::string& key, std::optional<Value::Kind> kind_before, const Version* after);
 
-  // Whether dead elements of the key remain. Its tombstone must then stay, because it may be all that ends
-  // them.
+  // Whether dead elements of the key remain. Its tombstone must then stay, or they could become live again.
   bool IsSweeping(absl::string_view key) const;
   struct SweepLimits {
     size_t visits_max;

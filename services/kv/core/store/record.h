@@ -79,7 +79,7 @@ struct LocalState {
   uint64_t clock_limit = 0;  // No greater counter has been issued.
   uint64_t incarnation = 0;  // 0: none yet.
   uint64_t birth = 0;        // The incarnation in which this data directory was created; 0: it is empty.
-  bool removed = false;      // This node was removed from the cluster and writes nothing any more.
+  bool removed = false;      // This node was removed as a member, and writes nothing any more.
   bool joined = false;       // A peer has accepted this node as a member.
   ClusterId cluster_id;
   Shape shape = Shape::kCluster;

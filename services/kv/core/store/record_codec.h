@@ -1,8 +1,8 @@
 // The stored form of a version, its *record*. docs/internals/on-disk-format.md specifies the bytes.
 //
 // A record names origins by their numbers in the store's dictionary, and replaces the finished incarnations
-// in its causal context by one number, the floor. So its size does not depend on the age of the cluster.
-// Decoding restores a context that covers exactly the same writes.
+// in its causal context by one number, the floor. So its size does not depend on the number of past
+// incarnations. Decoding restores a context that covers exactly the same writes.
 //
 // Decoding never trusts its input: a malformed record is DATA_LOSS (DATA_CORRUPT).
 // Pure; the classes are not thread-safe.

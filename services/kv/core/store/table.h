@@ -45,8 +45,7 @@ namespace lamppost::kv {
 
 class Table {
  public:
-  // `store` and `state` must outlive the table, which updates the state's counts, hash, dictionary and
-  // log_start.
+  // Both pointers must outlive the table, which updates the state's counts, hash, dictionary and log_start.
   Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max);
   Table(const Table&) = delete;
   Table& operator=(const Table&) = delete;
@@ -113,8 +112,7 @@ class Table {
   // Whether neither the store nor this group has a version of this key or a greater one. May be false
   // although they have none.
   bool IsBeyondAllKeys(absl::string_view key);
-  // Returns the keys in [start, end) that this group has changed, in no particular order. An empty end is no
-  // bound.
+  // Returns the keys in [start, end) that this group has changed, unordered. An empty end is no bound.
   std::vector<std::string> ChangedKeys(absl::string_view start, absl::string_view end) const;
 
   // Returns the first time after now_unix_ms at which a committed value expires that this group has read or
@@ -132,8 +130,7 @@ class Table {
   absl::StatusOr<MergeResult> Apply(const std::string& key, const Version& version, const Arrival& arrival,
                                     std::optional<Version>* rival = nullptr);
 
-  // Replaces a version that has not left the node. REQUIRES: this group has staged it, with the same
-  // timestamp.
+  // Replaces a version that has not left the node. REQUIRES: this group has staged it with that timestamp.
   void Revise(const std::string& key, const Version& version, const Arrival& arrival);
 
   // Merges a version from a repair. If two versions have the same timestamp but differ, one of them is

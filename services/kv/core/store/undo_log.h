@@ -1,6 +1,6 @@
 // The earlier versions of the keys that a primary has written, until its replica has confirmed the writes.
 //
-// A former primary uses the log to take back writes that nobody has received. Each commit adds its
+// A former primary uses the log to take back writes that its peer has not received. Each commit adds its
 // records, usually one, and removes the confirmed ones. The log is short, because clients wait for the
 // confirmations. But the replaced values of a few short deletions can exceed the memory.
 //

@@ -34,8 +34,7 @@ std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key);
 // The same without the name.
 std::optional<int> DatabaseOf(absl::string_view stored_key);
 
-// The Redis port keeps its own data under keys that ParseStoredKey rejects, so that no Redis client sees
-// them.
+// The Redis port keeps its own data under keys that ParseStoredKey rejects, so no Redis client sees them.
 inline constexpr char kScriptsKey[] = "@db0/scripts";
 inline constexpr char kReceiptsKey[] = "@db0/receipts";
 

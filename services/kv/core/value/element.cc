@@ -232,8 +232,7 @@ ElementState ElementStateOf(const Version& version) {
   return DecodeElementState(version).value_or(ElementState());
 }
 
-// The version has the value that its writer has told the client. A sum of floats in another order could
-// differ.
+// Prefers the value that the writer has told its client, because a sum of floats depends on their order.
 std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff) {
   if (version.amendments.empty()) return cutoff.IsLive(version.timestamp) ? version.value : std::nullopt;
   ElementState state = ElementStateOf(version);

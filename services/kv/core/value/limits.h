@@ -1,5 +1,4 @@
-// The limits for keys, values and names. All input from outside passes these checks before it reaches the
-// replica.
+// The limits for keys, values and names. All outside input passes these checks before it reaches the core.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_LIMITS_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_LIMITS_H_
 

@@ -92,8 +92,7 @@ struct RequestTag {
   }
 };
 
-// How a version arrived at the node that stores it. Local information: neither part of the version nor
-// replicated.
+// How a version arrived at the node that stores it. It is not part of the version, and is not replicated.
 struct Arrival {
   enum class Way : uint8_t {
     kUnknown = 0,   // Not stored yet, or part of a message or a ledger entry.

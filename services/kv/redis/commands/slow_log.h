@@ -63,8 +63,7 @@ class SlowLog {
   int64_t added_ = 0;
 };
 
-// Returns the line of MONITOR for a command that begins now. It shows no password, and shortens large
-// requests.
+// Returns the line of MONITOR for a command that begins now. It hides passwords, and cuts large requests.
 std::string MonitorLine(int database, absl::string_view client, const Request& request);
 
 }  // namespace lamppost::kv::redis

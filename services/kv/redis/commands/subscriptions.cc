@@ -199,8 +199,7 @@ size_t Subscriptions::Publish(const Publication& publication, Deliver deliver) c
   });
 }
 
-// Redis sends no notifications by default. So until they are configured, a pattern such as "*" gets none
-// here.
+// Redis sends no notifications by default. So until they are configured, even the pattern "*" gets none.
 size_t Subscriptions::Publish(const std::string& stored_key, const KeyEvent& event, Deliver deliver) const {
   const auto [name, letter] = NameOf(event);
   const std::optional<DatabaseKey> key = ParseStoredKey(stored_key);

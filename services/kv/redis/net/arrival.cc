@@ -217,8 +217,7 @@ class Arrival final : public Channel {
         .status();
   }
 
-  // The primary parses them on the thread of its clients, so it does not get those of an unauthenticated
-  // client.
+  // The primary parses them on its clients' thread, so it gets only those of authenticated clients.
   std::string CertificatesToForward() const {
     if (inbound_.certificates.empty() || absl::IsUnauthenticated(CheckCertificates())) return "";
     return inbound_.certificates.Pem();

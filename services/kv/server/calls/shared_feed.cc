@@ -30,18 +30,18 @@ bool SharedFeed::Admits(const VersionVector& reached) const {
   return reached_.IsCoveredBy(reached) && (!IsInRound() || scan_->to().IsCoveredBy(reached));
 }
 
-void SharedFeed::Join(FollowerId id, WatchScope scope, VersionVector reached, bool wants_values) {
+void SharedFeed::Join(WatcherId id, WatchScope scope, VersionVector reached, bool wants_values) {
   if (const std::optional<std::string> prefix = StoredPrefixOf(scope)) {
     by_prefix_[*prefix].push_back(id);
     ++prefix_lengths_[prefix->size()];
   } else {
     by_key_[*scope.key].push_back(id);
   }
-  followers_[id] = {std::move(scope), std::move(reached), wants_values};
+  watchers_[id] = {std::move(scope), std::move(reached), wants_values};
 }
 
-void SharedFeed::Leave(FollowerId id) {
-  const WatchScope& scope = followers_.at(id).scope;
+void SharedFeed::Leave(WatcherId id) {
+  const WatchScope& scope = watchers_.at(id).scope;
   const std::optional<std::string> prefix = StoredPrefixOf(scope);
   if (prefix) {
     --prefix_lengths_[prefix->size()];
@@ -49,14 +49,14 @@ void SharedFeed::Leave(FollowerId id) {
   }
   Index& index = prefix ? by_prefix_ : by_key_;
   const auto entry = index.find(prefix ? *prefix : *scope.key);
-  std::vector<FollowerId>& ids = entry->second;
+  std::vector<WatcherId>& ids = entry->second;
   ids.erase(std::find(ids.begin(), ids.end(), id));
   if (ids.empty()) index.erase(entry);
-  followers_.erase(id);
+  watchers_.erase(id);
 }
 
-VersionVector SharedFeed::ReachedBy(FollowerId id) const {
-  VersionVector reached = followers_.at(id).joined_at;
+VersionVector SharedFeed::ReachedBy(WatcherId id) const {
+  VersionVector reached = watchers_.at(id).joined_at;
   reached.RaiseAll(reached_);
   return reached;
 }
@@ -66,12 +66,12 @@ void SharedFeed::Reset(VersionVector reached) {
   reached_ = std::move(reached);
 }
 
-void SharedFeed::ForEachFollower(absl::string_view key, absl::FunctionRef<void(FollowerId)> visit) const {
+void SharedFeed::ForEachWatcher(absl::string_view key, absl::FunctionRef<void(WatcherId)> visit) const {
   const auto look_up = [&](const Index& index, absl::string_view text) {
     const auto entry = index.find(text);
     if (entry == index.end()) return;
-    for (const FollowerId id : entry->second) {
-      if (followers_.at(id).scope.Includes(key)) visit(id);
+    for (const WatcherId id : entry->second) {
+      if (watchers_.at(id).scope.Includes(key)) visit(id);
     }
   };
   look_up(by_key_, key);
@@ -83,7 +83,7 @@ void SharedFeed::ForEachFollower(absl::string_view key, absl::FunctionRef<void(F
 
 bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
                        const VersionVector& gc_watermark) {
-  if (followers_.empty()) {
+  if (watchers_.empty()) {
     reached_ = to;
     return true;
   }
@@ -91,13 +91,13 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
   CatchUpOptions options;
   options.wants = [this](absl::string_view key) {
     bool is_wanted = false;
-    ForEachFollower(key, [&](FollowerId) { is_wanted = true; });
+    ForEachWatcher(key, [&](WatcherId) { is_wanted = true; });
     return is_wanted;
   };
   options.complete = [this](const StoreReader& store, uint64_t chunk_bytes, KeyedVersion* entry) {
     if (!entry->version.IsHeader()) return absl::OkStatus();
     bool wants_values = false;
-    ForEachFollower(entry->key, [&](FollowerId id) { wants_values |= followers_.at(id).wants_values; });
+    ForEachWatcher(entry->key, [&](WatcherId id) { wants_values |= watchers_.at(id).wants_values; });
     return CompleteWatched(store, chunk_bytes, wants_values, entry);
   };
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
@@ -108,17 +108,17 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
   return true;
 }
 
-absl::StatusOr<absl::flat_hash_map<SharedFeed::FollowerId, SharedFeed::Events>> SharedFeed::Next() {
+absl::StatusOr<absl::flat_hash_map<SharedFeed::WatcherId, SharedFeed::Events>> SharedFeed::Next() {
   absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
   if (!chunk.ok()) return chunk.status();
-  absl::flat_hash_map<FollowerId, Events> events;
+  absl::flat_hash_map<WatcherId, Events> events;
   entries_ = std::move(chunk->entries);
   for (const KeyedVersion& entry : entries_) {
-    ForEachFollower(entry.key, [&](FollowerId id) {
-      if (!followers_.at(id).joined_at.Covers(entry.version.timestamp)) events[id].versions.push_back(&entry);
+    ForEachWatcher(entry.key, [&](WatcherId id) {
+      if (!watchers_.at(id).joined_at.Covers(entry.version.timestamp)) events[id].versions.push_back(&entry);
     });
   }
-  for (auto& [id, of_follower] : events) of_follower.before = ReachedBy(id);
+  for (auto& [id, of_watcher] : events) of_watcher.before = ReachedBy(id);
   reached_.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
   if (chunk->last) scan_ = nullptr;
   return events;

@@ -27,19 +27,19 @@ namespace lamppost::kv {
 absl::Status CompleteWatched(const StoreReader& snapshot, uint64_t chunk_bytes, bool wants_values,
                              KeyedVersion* entry);
 
-// Works in rounds like a ChangeFeed, and gives each follower the events that its own ChangeFeed would
-// produce. There is no buffer: a follower that cannot take its events leaves, and continues with a
+// Works in rounds like a ChangeFeed, and gives each watcher the events that its own ChangeFeed would
+// produce. There is no buffer: a watcher that cannot take its events leaves, and continues with a
 // ChangeFeed.
 //
 // Pure; not thread-safe.
 class SharedFeed {
  public:
-  using FollowerId = uint64_t;
+  using WatcherId = uint64_t;
 
-  // The events of one follower in one chunk.
+  // The events of one watcher in one chunk.
   struct Events {
     std::vector<const KeyedVersion*> versions;  // Never empty. Valid until the next call of Next.
-    VersionVector before;                       // What the follower had reached without them.
+    VersionVector before;                       // What the watcher had reached without them.
   };
 
   explicit SharedFeed(const ChangeFeedOptions& options) : options_(options) {}
@@ -53,39 +53,39 @@ class SharedFeed {
   bool Admits(const VersionVector& reached) const;
 
   // REQUIRES: Admits(reached), and no round is in progress.
-  void Join(FollowerId id, WatchScope scope, VersionVector reached, bool wants_values = true);
-  // REQUIRES for both: the follower has joined.
-  void Leave(FollowerId id);
-  VersionVector ReachedBy(FollowerId id) const;
-  // Continues from this vector without a scan. Ends the round. REQUIRES: no followers.
+  void Join(WatcherId id, WatchScope scope, VersionVector reached, bool wants_values = true);
+  // REQUIRES for both: the watcher has joined.
+  void Leave(WatcherId id);
+  VersionVector ReachedBy(WatcherId id) const;
+  // Continues from this vector without a scan. Ends the round. REQUIRES: no watchers.
   void Reset(VersionVector reached);
 
-  // As ChangeFeed::Begin. Without followers, the round ends at once. Returns false if the feed has missed
-  // collected tombstones. After that, and after an error of Next, all followers must leave before a Reset.
+  // As ChangeFeed::Begin. Without watchers, the round ends at once. Returns false if the feed has missed
+  // collected tombstones. After that, and after an error of Next, all watchers must leave before a Reset.
   bool Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
              const VersionVector& gc_watermark);
-  // Scans the next chunk. Returns the events of the followers that it concerns. Errors: DATA_LOSS.
-  absl::StatusOr<absl::flat_hash_map<FollowerId, Events>> Next();
+  // Scans the next chunk. Returns the events of the watchers that it concerns. Errors: DATA_LOSS.
+  absl::StatusOr<absl::flat_hash_map<WatcherId, Events>> Next();
 
  private:
-  struct Follower {
+  struct Watcher {
     WatchScope scope;
-    VersionVector joined_at;  // The follower has reached this vector and reached_.
+    VersionVector joined_at;  // The watcher has reached this vector and reached_.
     bool wants_values = true;
   };
-  using Index = absl::flat_hash_map<std::string, std::vector<FollowerId>>;
+  using Index = absl::flat_hash_map<std::string, std::vector<WatcherId>>;
 
-  // Calls `visit` for the followers whose scopes include the key.
-  void ForEachFollower(absl::string_view key, absl::FunctionRef<void(FollowerId)> visit) const;
+  // Calls `visit` for the watchers whose scopes include the key.
+  void ForEachWatcher(absl::string_view key, absl::FunctionRef<void(WatcherId)> visit) const;
 
   const ChangeFeedOptions options_;
-  absl::flat_hash_map<FollowerId, Follower> followers_;
+  absl::flat_hash_map<WatcherId, Watcher> watchers_;
   Index by_key_;
   Index by_prefix_;
-  std::map<size_t, size_t> prefix_lengths_;  // The number of followers in by_prefix_ for each length.
+  std::map<size_t, size_t> prefix_lengths_;  // The number of watchers in by_prefix_ for each length.
   VersionVector reached_;
   std::unique_ptr<CatchUp> scan_;
-  std::vector<KeyedVersion> entries_;  // Of the latest chunk. All followers share them.
+  std::vector<KeyedVersion> entries_;  // Of the latest chunk. All watchers share them.
 };
 
 }  // namespace lamppost::kv

@@ -12,7 +12,7 @@ namespace {
 
 class SharedFeedTest : public testing::PartsTest {
  protected:
-  using KeysByFollower = std::map<SharedFeed::FollowerId, std::vector<std::string>>;
+  using KeysByWatcher = std::map<SharedFeed::WatcherId, std::vector<std::string>>;
 
   static WatchScope Prefix(const std::string& prefix) {
     WatchScope scope;
@@ -31,9 +31,9 @@ class SharedFeedTest : public testing::PartsTest {
   bool Begin(const VersionVector& gc_watermark = {}) {
     return feed_.Begin(storage_.Snapshot(), data_.version_vector(), gc_watermark);
   }
-  KeysByFollower Round() {
+  KeysByWatcher Round() {
     EXPECT_TRUE(Begin());
-    KeysByFollower keys;
+    KeysByWatcher keys;
     while (feed_.IsInRound()) {
       const auto chunk = feed_.Next();
       for (const auto& [id, events] : chunk.value()) {
@@ -46,29 +46,29 @@ class SharedFeedTest : public testing::PartsTest {
   SharedFeed feed_{ChangeFeedOptions{/*bytes_max=*/1}};  // One version per chunk.
 };
 
-TEST_F(SharedFeedTest, GivesEachFollowerOnlyTheKeysOfItsScope) {
+TEST_F(SharedFeedTest, GivesEachWatcherOnlyTheKeysOfItsScope) {
   WatchScope conflicts;
   conflicts.subject = WatchScope::Subject::kConflicts;
-  SharedFeed::FollowerId id = 0;
+  SharedFeed::WatcherId id = 0;
   for (const WatchScope& scope : {Prefix(""), Prefix("a"), Prefix("a/"), Key("a"), Key("idle"), conflicts})
     feed_.Join(++id, scope, {});
   Put({"a/1", "a", "b"});
-  EXPECT_EQ(Round(), (KeysByFollower{{1, {"a/1", "a", "b"}}, {2, {"a/1", "a"}}, {3, {"a/1"}}, {4, {"a"}}}));
+  EXPECT_EQ(Round(), (KeysByWatcher{{1, {"a/1", "a", "b"}}, {2, {"a/1", "a"}}, {3, {"a/1"}}, {4, {"a"}}}));
   EXPECT_EQ(feed_.ReachedBy(5), data_.version_vector());
-  for (const SharedFeed::FollowerId gone : {1, 2, 4}) feed_.Leave(gone);
+  for (const SharedFeed::WatcherId gone : {1, 2, 4}) feed_.Leave(gone);
   Put({"a", "a/2"});
-  EXPECT_EQ(Round(), (KeysByFollower{{3, {"a/2"}}}));
+  EXPECT_EQ(Round(), (KeysByWatcher{{3, {"a/2"}}}));
 }
 
-TEST_F(SharedFeedTest, SkipsVersionsThatAFollowerHadWhenItJoined) {
+TEST_F(SharedFeedTest, SkipsVersionsThatAWatcherHadWhenItJoined) {
   feed_.Join(1, Prefix(""), {});
   Put({"old"});
   feed_.Join(2, Prefix(""), data_.version_vector());
   Put({"new"});
-  EXPECT_EQ(Round(), (KeysByFollower{{1, {"old", "new"}}, {2, {"new"}}}));
+  EXPECT_EQ(Round(), (KeysByWatcher{{1, {"old", "new"}}, {2, {"new"}}}));
 }
 
-TEST_F(SharedFeedTest, FollowerCanContinueAloneFromBeforeItsEvents) {
+TEST_F(SharedFeedTest, WatcherCanContinueAloneFromBeforeItsEvents) {
   feed_.Join(1, Prefix(""), {});
   Put({"a", "b", "c"});
   ASSERT_TRUE(Begin());

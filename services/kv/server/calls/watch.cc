@@ -294,7 +294,7 @@ void WatchPump::BeginSharedRound(const View& view) {
     ResetSharedFeed(view);
 }
 
-WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
+WatchPump::Visit WatchPump::ServeWatchers(const View& view, uint64_t now_ms) {
   if (!shared_feed_.IsInRound()) {
     if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.last_writes)) return Visit::kIdle;
     BeginSharedRound(view);
@@ -414,7 +414,7 @@ uint64_t WatchPump::DueMs(const Watch& watch, const View& view, uint64_t now_ms)
 WatchPump::Visit WatchPump::ServeAll() {
   const View view = version_vector_->NowWithData();
   const uint64_t now_ms = MonotonicMs();
-  Visit all = ServeFollowers(view, now_ms);
+  Visit all = ServeWatchers(view, now_ms);
   due_ms_ =
       shared_feed_.IsBehind(*view.last_writes) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
   if (shared_feed_.IsInRound()) due_ms_ = now_ms;

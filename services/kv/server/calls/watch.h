@@ -180,7 +180,7 @@ class WatchPump {
   using View = PublishedVersionVectors::ViewWithData;
 
   struct Watch {
-    SharedFeed::FollowerId id = 0;
+    SharedFeed::WatcherId id = 0;
     WatchSpec spec;
     std::shared_ptr<WatchStream> stream;
     std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
@@ -202,11 +202,11 @@ class WatchPump {
   void Run();
   void AddNewWatches();
   Visit ServeAll();
-  Visit ServeFollowers(const View& view, uint64_t now_ms);
+  Visit ServeWatchers(const View& view, uint64_t now_ms);
   void BeginSharedRound(const View& view);
-  // Gives a follower a feed of its own, which continues from `reached`.
+  // Gives a watcher a feed of its own, which continues from `reached`.
   void Unfollow(Watch* watch, VersionVector reached);
-  // Lets each follower continue alone, and so find out whether a failure of the shared feed concerns it.
+  // Lets each watcher continue alone, and so find out whether a failure of the shared feed concerns it.
   void ResetSharedFeed(const View& view);
   Visit Serve(Watch* watch, const View& view, uint64_t now_ms);
   Visit ServeUnready(Watch* watch, uint64_t now_ms);
@@ -228,8 +228,8 @@ class WatchPump {
   std::atomic<bool> has_watches_{false};
 
   // Pump thread only.
-  std::map<SharedFeed::FollowerId, Watch> watches_;
-  SharedFeed::FollowerId last_id_ = 0;
+  std::map<SharedFeed::WatcherId, Watch> watches_;
+  SharedFeed::WatcherId last_id_ = 0;
   SharedFeed shared_feed_;
   uint64_t shared_round_due_ms_ = 0;
   size_t search_bytes_ = 0;  // The sum of ChangeFeed::search_bytes over the watches.

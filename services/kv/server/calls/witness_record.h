@@ -1,4 +1,4 @@
-// The key and the value in which a witness keeps the record of a cluster (core/failover/witness.h), and the
+// The key and the value in which a witness keeps the record of a pair (core/failover/witness.h), and the
 // calls that a witness serves.
 //
 // Pure and thread-safe.

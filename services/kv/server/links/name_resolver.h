@@ -34,8 +34,7 @@ class NameResolver {
 
  private:
   static constexpr uint64_t kIntervalMs = 1000;
-  // Lookups overlap, because one that gets no answer would otherwise hide a new address for its whole
-  // timeout.
+  // Lookups overlap. Otherwise one that gets no answer would hide a new address for its whole timeout.
   static constexpr size_t kLookupsMax = 16;
 
   const Address address_;

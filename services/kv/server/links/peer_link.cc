@@ -119,7 +119,8 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
       return Abort(MakeError(absl::StatusCode::kOutOfRange, reasons::kClockTooFarAhead,
                              "the counter in the peer's answer exceeds the maximum"));
     }
-    // On this thread, the clock could pass each reservation before the calls that wait for it have used it.
+    // The driver's thread follows the answer's counter. If this thread did, the clock could use up each new
+    // reservation before the calls that wait for it.
     const absl::Status refusal =
         node_context_->driver()->PostCall([this, self = self_, answer = *std::move(answer)](RawNode* node) {
           if (!connected_ || ended_ || !node_context_->Admits(answer)) return;

@@ -27,8 +27,7 @@ namespace lamppost::kv {
 
 class OutboundStream;
 
-// Metadata of a link: the address at which it reaches the other node, from --peers or from the member's
-// record.
+// Metadata of a link: the address at which it reaches the peer, from --peers or the member's record.
 inline constexpr char kReachedAtKey[] = "lamppost-reached-at";
 
 // Whether a link checks the node id of its peer.
@@ -74,8 +73,7 @@ class PeerLink {
       const std::shared_ptr<grpc::ChannelCredentials>& credentials) const;
   // Ends the stream and opens no more.
   void Shutdown();
-  // True after a Shutdown once the replicator has processed the end of the stream. A new link to the peer may
-  // then begin.
+  // True after Shutdown, once the replicator has processed the end of the stream. A new link may then begin.
   bool IsOver();
 
  private:

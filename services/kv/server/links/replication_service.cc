@@ -186,8 +186,7 @@ class InboundStream : public SyncReactor {
   grpc::ByteBuffer request_;          // The message of the read in progress.
   SyncMessage message_;               // The latest message that was read.
   grpc::ByteBuffer response_;         // The message of the write in progress.
-  // Unset until the sender has proved to be a member, so that no unauthenticated client fills the memory with
-  // frames.
+  // Unset until the sender has proved to be a member, so that no other client fills the memory with frames.
   std::optional<FrameReader> frames_;
   uint64_t next_report_ms_ = 0;
   StreamLifecycle lifecycle_;
@@ -246,7 +245,7 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
                                FromProto(request.unconfirmed_writes()), request.may_be_incomplete()};
       const absl::Status status = check_can_vouch_({request.clock().node_id(), request.cluster()}, owed);
       if (!status.ok()) return finish(status);
-      // The caller gives up its own copy of the writes.
+      // The caller will discard its own copy of the writes, so this node's copy must be durable first.
       node_context_->driver()->FsyncThen(
           [this, finish](const absl::Status& fsync) { fsync.ok() ? scrub_(finish) : finish(fsync); });
     });

@@ -266,7 +266,7 @@ void WitnessLink::Send(const WitnessCall& call, WitnessCaller caller, uint64_t n
   const std::shared_ptr<Call> previous = std::move(call_);
   const bool has_failed = previous != nullptr && !previous->has_succeeded();
   if (has_failed) previous->Cancel();
-  // Such a node sends no heartbeats. Over an open connection, it could win a claim against a healthy peer.
+  // A node with an expired certificate sends no heartbeats, but could still claim over an open connection.
   if (options_.gate != nullptr && !options_.gate->CheckOwnCertificate().ok()) {
     channel_.reset();
     return options_.on_answer(

@@ -30,7 +30,7 @@
 
 namespace lamppost::kv {
 
-// The cluster that calls a witness.
+// The pair that calls a witness.
 struct WitnessCaller {
   std::string cluster;
   std::string node_id;
@@ -94,7 +94,7 @@ class WitnessLink {
   // stable while the addresses of a name take turns, and only some of them give a cause.
   std::atomic<const char*> cause_{nullptr};
   // The counter in the witness's latest response; 0 after an error, because the witness may have been
-  // replaced. The link sends it like any client. The node's own clock belongs to another cluster.
+  // replaced. The link sends it like any client. The node's own clock must not mix with the witness's.
   std::atomic<uint64_t> witness_counter_{0};
   std::shared_ptr<Call> call_;  // The latest one. May be null.
 };

@@ -15,8 +15,7 @@ namespace {
 
 using prometheus::MetricType;
 
-// The maximum number of nodes in the metric of the version vector. A cluster can have any number of former
-// members.
+// The maximum number of nodes in the metric of the version vector. Former members have no other limit.
 constexpr size_t kVersionVectorEntriesMax = 64;
 
 // Returns the peer's node id, or its address if it has not identified itself yet.
