@@ -3,7 +3,7 @@
 #
 # usage: ./run compdb
 # Installs missing packages, generates the headers of the .proto files, and lists the command that compiles each source
-# file. clangd and clang-tidy read this list. Run it again after you add a file or change a .proto file.
+# file. Editors with clangd read this list. Run it again after you add a file or change a .proto file.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
