@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Tests the scripts of ./run: the summary, the progress, the build cache, the memory, conda, lint and the release."""
+"""Tests the scripts of ./run: summary, progress, build cache, memory, conda, lint, the release and coverage."""
 
+import json
 import os
 import pathlib
 import select
 import shutil
 import subprocess
+import sys
 import tempfile
 import textwrap
 import unittest
@@ -270,6 +272,32 @@ class ReleaseTest(ScriptTest):
     def test_produces_nothing_if_the_test_of_all_files_fails(self):
         self.write_test("release_test", "self.fail()")
         self.assert_no_release("files of the release: exit status 1")
+
+
+class CoverageReportTest(ScriptTest):
+    def report(self, *counts):
+        """Each argument is the list of counts that one object file has for the lines of a/b/x.cc."""
+        self.write("a/b/x.cc", "void F() {\nG();\nH([] {\nI();\n});\n}\nvoid J() {\nK();\n}\n")
+        functions = [{"demangled_name": name, "start_line": first, "end_line": last} for name, first, last in
+                     [("lamppost::F(int)", 1, 6), ("lambda", 3, 5), ("lamppost::(anonymous namespace)::J()", 7, 9)]]
+        documents = ""
+        for each in counts:
+            lines = [{"line_number": number, "count": count} for number, count in enumerate(each, 1)]
+            files = [{"file": name, "functions": functions, "lines": lines} for name in ("a/b/x.cc", "a/x.h", "c/y.cc")]
+            documents += json.dumps({"files": files}) + "\n"
+        output = subprocess.check_output([sys.executable, "tools/run.d/lib/coverage_report.py", "out", "a"],
+                                         input=documents, text=True, cwd=self.top)
+        return [" ".join(line.split()) for line in output.splitlines()]
+
+    def test_names_the_largest_parts_first_and_ends_each_with_its_function(self):
+        lines = self.report([1, 0, 0, 0, 0, 0, 0, 0, 0])
+        self.assertEqual(lines[1], "6 1 16.7 % a/b")
+        self.assertEqual(lines[-2:], ["3 a/b/x.cc:2-4 F", "2 a/b/x.cc:7-8 J"])
+
+    def test_adds_the_counts_of_all_object_files(self):
+        self.assertEqual(self.report([1, 1, 1, 0], [2, 0, 0, 0])[-1], "1 a/b/x.cc:4-4 F")
+        marks = [line.split()[0] for line in (self.top / "out/a/b/x.cc.txt").read_text().splitlines()]
+        self.assertEqual(marks[:4], ["3", "1", "1", "#####"])
 
 
 if __name__ == "__main__":

@@ -38,7 +38,7 @@ at_exit rm -rf "$counters"
 # Bazel keeps only the object file of a compiler, so GCC writes its notes to a directory outside of the sandbox. The
 # programs add their counts there. The directory is new in each run, so no cache offers an object file without notes.
 # Without early inlining, each function keeps its own counters.
-flags=--coverage,-fprofile-update=prefer-atomic,-fprofile-filter-files=[.]cc$,-O1,-fno-early-inlining
+flags='--coverage,-fprofile-update=prefer-atomic,-fprofile-filter-files=[.]cc$,-O1,-fno-early-inlining'
 options=(--config=opt --linkopt=--coverage "--sandbox_writable_path=$counters")
 libraries=$(run_bazel query "attr(testonly, 0, kind(cc_library, set($(printf '//%s/... ' "${folders[@]}"))))")
 [ -n "$libraries" ] || die "${folders[*]} has no library of its own; name the folder with the BUILD file"
@@ -70,7 +70,7 @@ for simulator in "${simulators[@]}"; do
 done
 
 gcov=gcov
-[ "$LAMPPOST_LIBRARIES" = debian ] || gcov=$("$LAMPPOST_PREFIX/bin/gcc" -dumpmachine)-gcov PATH=$LAMPPOST_PREFIX/bin:$PATH
+[ "$LAMPPOST_LIBRARIES" = debian ] || gcov=$LAMPPOST_PREFIX/bin/gcov
 rm -rf "$LAMPPOST_CACHE/coverage"
 find "$counters" -name '*.gcno' -exec "$gcov" --json-format --stdout {} + 2>"$counters/gcov.log" |
   python3 -B tools/run.d/lib/coverage_report.py "$LAMPPOST_CACHE/coverage" "${folders[@]}" ||
