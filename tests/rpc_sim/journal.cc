@@ -23,6 +23,7 @@ const std::vector<const char*>& FaultNames() {
 }
 
 void Tally::Add(const Tally& more) {
+  excuses.Add(more.excuses);
   for (size_t i = 0; i < checked.size(); ++i) checked[i] += more.checked[i];
   for (size_t i = 0; i < strikes.size(); ++i) strikes[i] += more.strikes[i];
   for (const auto& [name, count] : more.other) other[name] += count;

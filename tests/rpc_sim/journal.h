@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "tests/rpc_sim/setup.h"
+#include "tests/sim/excuses.h"
 
 namespace lamppost::rpc::sim {
 
@@ -104,6 +105,7 @@ struct Violation {
 struct Tally {
   std::vector<uint64_t> checked;  // The number of times that each check was made, by CheckId.
   std::vector<uint64_t> strikes;  // By Fault.
+  ::lamppost::sim::Excuses excuses;
   std::map<std::string, uint64_t> other;
 
   Tally() : checked(CheckNames().size()), strikes(FaultNames().size()) {}
@@ -127,6 +129,10 @@ class Journal {
   void Strike(Fault fault) { ++tally_.strikes[static_cast<size_t>(fault)]; }
   void Checked(CheckId check) { ++tally_.checked[static_cast<size_t>(check)]; }
   void Count(const char* what) { ++tally_.other[what]; }
+  // See tests/sim/excuses.h.
+  bool Excused(::lamppost::sim::Excuse excuse, bool has_cause) {
+    return tally_.excuses.Grant(excuse, has_cause);
+  }
   // Checks a condition, and records a violation if it does not hold.
   template <typename... Parts>
   void Expect(CheckId check, bool holds, const Parts&... parts) {

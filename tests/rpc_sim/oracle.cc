@@ -83,8 +83,10 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
   journal_.Count(shut_down ? "unknown, shut down" : "unknown, crashed");
   journal_.Expect(CheckId::kUnknown, shut_down ? killed_owners_.count(owner) > 0 : !is_alive_(owner),
                   Name(id), " has an unknown outcome, although its owner ", owner, " is alive");
-  journal_.Expect(CheckId::kUnknown, facts->stored->repeat == Repeat::kOnce || setup_.swaps > 0, Name(id),
-                  " has an unknown outcome, although it is idempotent");
+  journal_.Expect(
+      CheckId::kUnknown,
+      facts->stored->repeat == Repeat::kOnce || journal_.Excused("changed-function", setup_.swaps > 0),
+      Name(id), " has an unknown outcome, although it is idempotent");
 }
 
 void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
@@ -135,10 +137,10 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
                   " starts after it was returned");
   // The check is per incarnation, because servers have different clocks. It does not apply if wall clocks
   // jump: once a clock has been set back, the id is no longer too old.
-  journal_.Expect(
-      CheckId::kExpired,
-      facts.too_old_for.count(incarnation.owners.front()) == 0 || setup_.wall_jumps + setup_.site_jumps > 0,
-      Name(request.id), " starts after it was rejected as too old");
+  journal_.Expect(CheckId::kExpired,
+                  facts.too_old_for.count(incarnation.owners.front()) == 0 ||
+                      journal_.Excused("clock-set-back", setup_.wall_jumps + setup_.site_jumps > 0),
+                  Name(request.id), " starts after it was rejected as too old");
   facts.once |= spec.repeat == Repeat::kOnce;
   journal_.Expect(CheckId::kOnce, !facts.once || facts.starts.empty(), Name(request.id), " starts again");
   if (!facts.starts.empty()) journal_.Count("runs repeated");

@@ -22,9 +22,9 @@ void OrderOracle::Called(CallerId caller, const Request& request) {
     }
   }
   const EngineLoad load = engine_.load();
-  if (engine_.registry()->Find(request.method) == nullptr || load.records >= load.records_max ||
-      !engine_.store_room().ok()) {
-    call.state = Call::State::kExcused;
+  if (engine_.registry()->Find(request.method) == nullptr ||
+      journal_.Excused("no-place", load.records >= load.records_max || !engine_.store_room().ok())) {
+    call.state = Call::State::kUnordered;
   }
   call.callers.insert(caller);
 }
@@ -48,15 +48,16 @@ void OrderOracle::Ticked(uint64_t steady_ms) {
 void OrderOracle::StoreAnswered(const StoreAnswer& answer) {
   if (!answer.record) return;
   const auto it = calls_.find(answer.record->id);
-  if (it != calls_.end()) it->second.state = Call::State::kExcused;
+  if (it != calls_.end()) it->second.state = Call::State::kUnordered;
 }
 
 void OrderOracle::Produced(const EngineOutput& output, uint64_t steady_ms) {
   for (const EngineOutput::Reply& reply : output.replies) Replied(reply, steady_ms);
   // A full queue drops its last call. Without a caller, no reply shows that.
   for (auto& [id, call] : calls_) {
-    if (call.state == Call::State::kQueued && call.callers.empty() && IsQueueFull(call.method)) {
-      call.state = Call::State::kExcused;
+    if (call.state == Call::State::kQueued && call.callers.empty() &&
+        journal_.Excused("no-place", IsQueueFull(call.method))) {
+      call.state = Call::State::kUnordered;
     }
   }
   for (const NumberedOperation& each : output.operations) {
@@ -79,7 +80,7 @@ void OrderOracle::Replied(const EngineOutput::Reply& reply, uint64_t steady_ms) 
   } else if (call.state == Call::State::kQueued) {
     calls_.erase(answered.mapped());
   } else {
-    call.state = Call::State::kExcused;
+    call.state = Call::State::kUnordered;
   }
 }
 
@@ -90,9 +91,10 @@ void OrderOracle::Recorded(const RequestId& id, const std::string& value) {
   const auto it = calls_.find(id);
   journal_.Expect(CheckId::kWanted, it != calls_.end() && !it->second.callers.empty(), ToString(id),
                   " gets a slot, although no caller waits for it");
-  if (it == calls_.end() || is_draining_) return;
+  if (it == calls_.end() || journal_.Excused("restart", is_draining_)) return;
   // A second slot follows a return without callers, which the oracle cannot see.
-  it->second.state = it->second.state == Call::State::kQueued ? Call::State::kHasSlot : Call::State::kExcused;
+  it->second.state =
+      it->second.state == Call::State::kQueued ? Call::State::kHasSlot : Call::State::kUnordered;
   for (const auto& [other_id, other] : calls_) {
     if (other.state != Call::State::kQueued || other.method != record->method) continue;
     journal_.Expect(CheckId::kOrder, first_arrivals_.at(id) < other.arrival, ToString(id), " gets a slot of ",

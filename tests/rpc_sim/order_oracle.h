@@ -38,9 +38,9 @@ class OrderOracle {
  private:
   struct Call {
     enum class State {
-      kQueued,   // No later call may get a slot.
-      kHasSlot,  // Returns to the queue if its run does not start.
-      kExcused,  // May have no place: its id has a record, it is invalid, or its queue was full.
+      kQueued,     // No later call may get a slot.
+      kHasSlot,    // Returns to the queue if its run does not start.
+      kUnordered,  // May have no place: its id has a record, it is invalid, or its queue was full.
     };
 
     State state = State::kQueued;

@@ -29,6 +29,9 @@ std::string ToText(const SweepSummary& summary) {
   for (size_t i = 0; i < CheckNames().size(); ++i) {
     absl::StrAppend(&text, absl::StrFormat("  check   %9d  %s\n", summary.tally.checked[i], CheckNames()[i]));
   }
+  for (const auto& [name, count] : summary.tally.excuses.UsesByName()) {
+    absl::StrAppend(&text, absl::StrFormat("  excuse  %9d  %s\n", count, name));
+  }
   for (const auto& [what, count] : summary.tally.other) {
     absl::StrAppend(&text, absl::StrFormat("  other   %9d  %s\n", count, what));
   }

@@ -58,6 +58,8 @@ class Check : public Observer {
 
  protected:
   const Facts& facts() const { return facts_; }
+  // See excuses.h.
+  bool Excused(Excuse excuse, bool has_cause = true) const { return facts_.Excused(excuse, has_cause); }
   void Compared(uint64_t times = 1) { comparisons_ += times; }
   void Violated(std::string what) { findings_->Violated(invariant_, std::move(what)); }
 

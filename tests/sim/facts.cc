@@ -161,17 +161,18 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
       return loss.at_us >= deletion->at_us && !loss.kept.Covers(*it);
     };
     const bool is_lost = !WasAlwaysMember(deletion->coordinator) || absl::c_any_of(losses(), has_taken_it);
-    if (early_drops_.contains(key) && is_lost) continue;
-    if (WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version)) return deletion;
+    const bool is_awaited = WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version);
+    if (!Excused("orphan", !is_awaited || (early_drops_.contains(key) && is_lost))) return deletion;
   }
   return nullptr;
 }
 
 bool Facts::Outlives(const Timestamp& write, const std::string& key, const Timestamp& dropped) const {
   const auto [first, end] = early_drops_.equal_range(key);
-  return write < dropped && std::any_of(first, end, [&](const auto& drop) {
-           return dropped <= drop.second.version && !drop.second.received.Covers(write);
-         });
+  const auto misses_write = [&](const auto& drop) {
+    return dropped <= drop.second.version && !drop.second.received.Covers(write);
+  };
+  return Excused("orphan", write < dropped && std::any_of(first, end, misses_write));
 }
 
 bool Facts::OutlivesAny(const Timestamp& write, const std::string& key) const {
@@ -181,7 +182,8 @@ bool Facts::OutlivesAny(const Timestamp& write, const std::string& key) const {
 
 bool Facts::IsRevived(const std::string& key) const {
   const auto outlives = [&](const Write* write) { return OutlivesAny(write->timestamp, key); };
-  return revived_.contains(key) || (early_drops_.contains(key) && absl::c_any_of(changes_.at(key), outlives));
+  return Excused("orphan", revived_.contains(key)) ||
+         (early_drops_.contains(key) && absl::c_any_of(changes_.at(key), outlives));
 }
 
 bool Facts::HasGivenUp(NodeIndex node, NodeIndex other, uint64_t counter) const {
@@ -234,7 +236,7 @@ std::optional<bool> Facts::Knew(const Write& later, const Timestamp& earlier, co
       // After a power failure, an incarnation may continue. It knows its earlier writes, but not the lost
       // ones.
       const Write* const other = Find(earlier);
-      if (other != nullptr && other->gone) return std::nullopt;
+      if (other != nullptr && IsGone(*other)) return std::nullopt;
       return earlier.counter < write->timestamp.counter;
     }
     const Write::Change* change = write->Find(key);
@@ -619,7 +621,8 @@ bool Facts::HasOrphan(const std::string& key, const Edit* base) const {
            });
   };
   const std::string owner(kv::OwnerOf(key));
-  return has_orphan(owner) || (key == owner ? absl::c_any_of(ElementsOf(key), has_orphan) : has_orphan(key));
+  return Excused("orphan", has_orphan(owner) || (key == owner ? absl::c_any_of(ElementsOf(key), has_orphan)
+                                                              : has_orphan(key)));
 }
 
 void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
@@ -698,8 +701,8 @@ void Facts::OnReply(NodeIndex, const Request&, const Reply& reply) {
 const Write* Facts::FindAcknowledged(const kv::VersionVector& writes) const {
   for (const auto& [origin, of_origin] : writes_) {
     for (const std::unique_ptr<Write>& write : of_origin) {
-      const bool must_be_kept = write->acknowledged && (KeepsPromises() || !write->gone);
-      if (must_be_kept && !writes.Covers(write->timestamp)) return write.get();
+      if (!write->acknowledged || writes.Covers(write->timestamp)) continue;
+      if (KeepsPromises() || !IsGone(*write)) return write.get();
     }
   }
   return nullptr;

@@ -4,6 +4,8 @@
 //
 // Facts is the first observer, so it already includes the event that a check is handling. "The current group"
 // below is the group of that event.
+//
+// A function whose comment names an excuse grants that excuse itself (excuses.h).
 #ifndef LAMPPOST_TESTS_SIM_FACTS_H_
 #define LAMPPOST_TESTS_SIM_FACTS_H_
 
@@ -23,6 +25,7 @@
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version.h"
 #include "tests/model/model.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/node.h"
 #include "tests/sim/timed_observer.h"
 
@@ -134,13 +137,15 @@ class Facts : public TimedObserver {
   // The version of each key that a node holds.
   using Holding = absl::flat_hash_map<std::string, Timestamp>;
 
-  // The plan must outlive this object. Call both Watch functions before the run.
-  explicit Facts(const Plan& plan) : plan_(plan), views_(plan.machines()) {}
+  // The arguments must outlive this object. Call both Watch functions before the run.
+  Facts(const Plan& plan, Excuses* excuses) : plan_(plan), excuses_(excuses), views_(plan.machines()) {}
   void Watch(std::vector<std::unique_ptr<Node>>* nodes) { nodes_ = nodes; }
 
   const Plan& plan() const { return plan_; }
   size_t size() const { return views_.size(); }
   const Node& node(NodeIndex index) const { return *(*nodes_)[index]; }
+
+  bool Excused(Excuse excuse, bool has_cause = true) const { return excuses_->Grant(excuse, has_cause); }
 
   // All writes by origin, in the order of their counters.
   using Writes = std::vector<std::unique_ptr<Write>>;
@@ -172,7 +177,7 @@ class Facts : public TimedObserver {
   const std::map<std::string, KeyState::Ptr>& MergedBy(NodeIndex node) const { return views_[node].merged; }
   // Whether the model cannot predict the key, because of an orphan: a write that did not know a tombstone,
   // from a node for which the collection of that tombstone did not wait. A base that knew the orphan ends
-  // this. An element counts as part of its key.
+  // this. An element counts as part of its key. Excuse: "orphan".
   bool HasOrphan(const std::string& key, const Edit* base = nullptr) const;
   const std::vector<Stored>& stored() const { return stored_; }
   const std::vector<Removed>& removed() const { return removed_; }
@@ -183,12 +188,15 @@ class Facts : public TimedObserver {
     rotten_versions_.push_back({key, version});
   }
   const std::vector<kv::KeyedVersion>& rotten_versions() const { return rotten_versions_; }
-  bool IsRotten(const std::string& key) const { return rotten_.contains(std::string(kv::OwnerOf(key))); }
+  // Excuse: "silent-damage".
+  bool IsRotten(const std::string& key) const {
+    return Excused("silent-damage", rotten_.contains(std::string(kv::OwnerOf(key))));
+  }
   // Whether a new member, one that was given up, or a node with a lost disk has written the key below a
-  // collected tombstone.
+  // collected tombstone. Excuse: "orphan".
   bool IsRevived(const std::string& key) const;
   // Whether a node has dropped a version of the key with at least the timestamp `dropped`, without waiting
-  // for this lower write.
+  // for this lower write. Excuse: "orphan".
   bool Outlives(const Timestamp& write, const std::string& key, const Timestamp& dropped) const;
   bool OutlivesAny(const Timestamp& write, const std::string& key) const;
   bool WasDroppedEarly(const std::string& key) const { return early_drops_.contains(key); }
@@ -208,7 +216,7 @@ class Facts : public TimedObserver {
   // Returns a collected deletion of the key that was made after `version` and has a higher timestamp, or
   // null. If a node is given, only deletions that its GC watermark covers count. A deletion must have
   // known the write of a node that was not always a member, because its collection did not wait for that
-  // node.
+  // node. Excuse: "orphan".
   const Write* CollectedAfter(const std::string& key, const Timestamp& version,
                               std::optional<NodeIndex> node) const;
   // These two describe the group of the latest OnReleased.
@@ -238,10 +246,14 @@ class Facts : public TimedObserver {
   }
 
   bool IsUndone(const Timestamp& timestamp) const;
+  // Whether the write was undone, or lost with a disk. Excuse for the latter: "lost-disk".
+  bool IsGone(const Write& write) const { return write.undone || Excused("lost-disk", write.gone); }
+  bool MustBeKept(const Write& write) const { return write.committed && !IsGone(write); }
   // Returns an acknowledged write that the vector does not cover, or null.
   const Write* FindAcknowledged(const kv::VersionVector& writes) const;
-  // Whether this is a pair that has to act as one store; see Pair.
-  bool KeepsPromises() const { return plan_.IsPair() && !have_promises_ended_; }
+  // Whether this is a pair that has to act as one store; see Pair. Excuse: the one that has ended this
+  // promise.
+  bool KeepsPromises() const { return plan_.IsPair() && !(promises_end_ && Excused(*promises_end_)); }
 
   // Whether any node has lost its disk, or acknowledged writes in a power failure.
   bool AnyDiskLost() const { return !losses_.empty(); }
@@ -274,7 +286,7 @@ class Facts : public TimedObserver {
   void OnClaim(NodeIndex node, bool is_granted) override { views_[node].has_claim = is_granted; }
   void OnForced(NodeIndex node) override { views_[node].is_forced = true; }
   void OnRecovered(NodeIndex) override { views_[0].is_forced = views_[1].is_forced = false; }
-  void OnPromisesEnded() override { have_promises_ended_ = true; }
+  void OnPromisesEnded(Excuse why) override { promises_end_ = why; }
 
  private:
   struct Proposed {
@@ -386,6 +398,7 @@ class Facts : public TimedObserver {
   void RecordDataLoss(NodeIndex node);
 
   const Plan& plan_;
+  Excuses* const excuses_;
   std::vector<std::unique_ptr<Node>>* nodes_ = nullptr;
   std::vector<View> views_;
   std::map<Origin, Writes> writes_;
@@ -403,7 +416,7 @@ class Facts : public TimedObserver {
   uint64_t next_number_ = 0;
   CommittedGroup released_;
   std::vector<Declined> declined_;
-  bool have_promises_ended_ = false;
+  std::optional<Excuse> promises_end_;
   std::vector<std::string> missing_;
   uint64_t internal_writes_ = 0;
   std::vector<history::DiskLoss> losses_;

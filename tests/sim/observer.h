@@ -9,6 +9,7 @@
 
 #include "services/kv/core/replication/replicator.h"
 #include "tests/history/history.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/wire.h"
 
 namespace lamppost::sim {
@@ -106,7 +107,7 @@ class Observer {
   // The present group gets an answer without a refusal, on the node's current link.
   virtual void OnAnswerTaken(NodeIndex, NodeIndex /*from*/) {}
   // From now on, the faults are beyond those for which a pair promises to act as one store.
-  virtual void OnPromisesEnded() {}
+  virtual void OnPromisesEnded(Excuse why) {}
   // A pair has recovered from its faults so far.
   virtual void OnRecovered(NodeIndex /*primary*/) {}
 

@@ -77,7 +77,7 @@ class Observers : public Observer {
   }
   void OnOperation(const history::Operation& operation) override { Tell(&Observer::OnOperation, operation); }
   void OnClaim(NodeIndex node, bool is_granted) override { Tell(&Observer::OnClaim, node, is_granted); }
-  void OnPromisesEnded() override { Tell(&Observer::OnPromisesEnded); }
+  void OnPromisesEnded(Excuse why) override { Tell(&Observer::OnPromisesEnded, why); }
   void OnForced(NodeIndex node) override { Tell(&Observer::OnForced, node); }
   void OnAnswerTaken(NodeIndex node, NodeIndex from) override { Tell(&Observer::OnAnswerTaken, node, from); }
   void OnRecovered(NodeIndex primary) override { Tell(&Observer::OnRecovered, primary); }

@@ -29,17 +29,15 @@ kv::State StateOn(const Node& node) {
 
 }  // namespace
 
-const std::vector<std::string>& PromiseEnds() {
-  static const std::vector<std::string> kNames = {"cut", "second-fault", "no-copy", "old-disk",
-                                                  "other-witness"};
-  return kNames;
-}
-
 Pair::Pair(World* world, Findings* findings)
     : world_(world), findings_(findings), plan_(world->plan()), nodes_{world->node(0), world->node(1)} {}
 
 uint64_t Pair::now_ms() const {
   return world_->scheduler()->now_ms();
+}
+
+const Facts& Pair::facts() const {
+  return *world_->facts();
 }
 
 // ---- Recovery
@@ -106,9 +104,9 @@ bool Pair::AwaitRecovery() {
       limit_.reset();
       lossy_nodes_.clear();
       lone_servers_.clear();
-      if (HasRoughNetwork(plan_) && !plan_.HasWitness()) EndPromises(PromiseEnd::kSecondFault);
+      if (HasRoughNetwork(plan_) && !plan_.HasWitness()) EndPromises("second-fault");
       // After overlapping faults, the merge of a cut can still be under way.
-      if (!have_promises_ended_ || is_alone_) world_->observer()->OnRecovered(primary->index());
+      if (is_alone_ || facts().KeepsPromises()) world_->observer()->OnRecovered(primary->index());
       return true;
     }
     scheduler->RunUntil(scheduler->now_us() + 5000);
@@ -120,11 +118,11 @@ bool Pair::AwaitRecovery() {
 
 void Pair::BeginFault() {
   if (faults_++ == 0) old_disks_ = {nodes_[0]->disk()->Copy(), nodes_[1]->disk()->Copy()};
-  needs_witness_ = false;
+  if (facts().Excused("no-record", needs_witness_)) needs_witness_ = false;
   is_alone_ = std::exchange(has_recovered_, false) && !HasRoughNetwork(plan_);
-  if (is_alone_) return;
+  if (!facts().Excused("not-alone", !is_alone_)) return;
   steady_tenures_ = {};
-  if (!plan_.HasWitness()) EndPromises(PromiseEnd::kSecondFault);
+  if (!plan_.HasWitness()) EndPromises("second-fault");
   if (limit_) EndPromises(*limit_);
 }
 
@@ -133,20 +131,19 @@ void Pair::LastsFor(uint64_t for_ms) {
 }
 
 void Pair::NoteCut() {
-  if (!plan_.HasWitness()) EndPromises(PromiseEnd::kCut);
+  if (!plan_.HasWitness()) EndPromises("cut");
 }
 
-void Pair::NoteLimit(PromiseEnd limit) {
+void Pair::NoteLimit(Excuse limit) {
   limit_ = limit;
   if (!is_alone_) EndPromises(limit);
 }
 
-void Pair::EndPromises(PromiseEnd why) {
+void Pair::EndPromises(Excuse why) {
   if (std::exchange(have_promises_ended_, true)) return;
-  const std::string& name = PromiseEnds()[static_cast<size_t>(why)];
-  world_->Note(absl::StrCat("THE PROMISES END: ", name));
-  ++world_->tally()->promise_ends[name];
-  world_->observer()->OnPromisesEnded();
+  world_->Note(absl::StrCat("THE PROMISES END: ", why.name()));
+  ++world_->tally()->promise_ends[why.name()];
+  world_->observer()->OnPromisesEnded(why);
 }
 
 bool Pair::ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms) {
@@ -156,11 +153,11 @@ bool Pair::ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms) {
     const std::string& record = world_->witness()->RecordAt(Witness::kFirstUrl);
     needs_operator_ = !world_->tally()->strikes.contains("change-witness") &&
                       absl::StartsWith(record, NodeId(node->index())) && !absl::StrContains(record, " ") &&
-                      world_->facts()->FindAcknowledged(StateOn(*node->peer()).version_vector) != nullptr;
+                      facts().FindAcknowledged(StateOn(*node->peer()).version_vector) != nullptr;
     if (needs_operator_) ++world_->tally()->other["losses of the only named disk"];
     if (needs_operator_) lost_store_ = record;
   } else {
-    NoteLimit(PromiseEnd::kOldDisk);
+    NoteLimit("old-disk");
   }
   world_->Note(absl::StrCat(NodeId(node->index()), is_empty ? " gets an empty disk" : " gets an old disk"));
   world_->ExchangeDisk(node->index(), is_empty ? std::make_unique<Disk>() : std::move(disk), down_ms);
@@ -175,6 +172,10 @@ void Pair::EmptyBothDisks(uint64_t down_ms) {
   world_->Note("both nodes get an empty disk");
   for (const Node* const node : nodes_)
     world_->ExchangeDisk(node->index(), std::make_unique<Disk>(), world_->random()->Between(1, down_ms));
+}
+
+void Pair::ForgetRecord() {
+  if (facts().Excused("no-record", needs_operator_)) needs_operator_ = false;
 }
 
 void Pair::OnStopped(NodeIndex node, Loss loss, size_t) {
@@ -208,23 +209,23 @@ void Pair::NoteDiskLoss(NodeIndex lossy) {
       missing_ids.erase(kv::DecodeRequest(record->value())->tag.id);
   }
   bool is_lost = (!has_claim && has_undo_log) || !missing_ids.empty();
-  world_->facts()->ForEachWrite(kept, needed, [&](const Write& write) {
+  facts().ForEachWrite(kept, needed, [&](const Write& write) {
     is_lost |= !write.internal || std::ranges::any_of(write.changes, &Write::Change::is_removal);
   });
-  if (is_lost) EndPromises(PromiseEnd::kNoCopy);
+  if (is_lost) EndPromises("no-copy");
 }
 
 void Pair::OnReply(NodeIndex index, const Request& request, const Reply& reply) {
   const Node& node = *nodes_[index];
-  if (IsDeclined(reply.result()) &&
-      (world_->facts()->KeepsAnyOutcome(request.proposal) || IsReplay(reply.result())))
+  if (IsDeclined(reply.result()) && (facts().KeepsAnyOutcome(request.proposal) || IsReplay(reply.result())))
     shown_outcomes_.insert(request.proposal.request_id);
-  if (vouches_[1 - index] && !has_lost_disk_ && reply.written.version.counter != 0)
+  if (vouches_[1 - index] && reply.written.version.counter != 0 &&
+      !facts().Excused("lost-disk", has_lost_disk_))
     findings_->Violated("vouch",
                         absl::StrCat(NodeId(index), " acknowledges a write beside its peer's claim"));
   if (needs_operator_ || needs_witness_)
     findings_->Violated("asks", absl::StrCat(NodeId(index), " serves without the writes of an emptied disk"));
-  if (world_->facts()->MayServeAlone(index)) lone_servers_.insert(index);
+  if (facts().MayServeAlone(index)) lone_servers_.insert(index);
   shown_claims_ = std::max(shown_claims_, node.state().claims);
   const uint64_t confirmed = node.failover().clearance().confirmed;
   for (const auto& [origin, counter] : node.committed_writes()) {
@@ -246,8 +247,8 @@ void Pair::FollowLateRelease() {
 void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
   FollowLateRelease();
   const kv::ElectionState& state = nodes_[node]->state();
-  if (has_recovered_ && !have_promises_ended_ && !HasRoughNetwork(plan_) &&
-      (!state.is_in_sync || state.epoch.in_sync.size() < 2))
+  if (has_recovered_ && (!state.is_in_sync || state.epoch.in_sync.size() < 2) && facts().KeepsPromises() &&
+      !facts().Excused("not-alone", HasRoughNetwork(plan_)))
     findings_->Violated("causes",
                         absl::StrCat(NodeId(node), " goes on without its peer, but not after a fault"));
   const kv::Loss loss = state.loss;
@@ -261,9 +262,9 @@ void Pair::OnCommitted(NodeIndex node, const kv::Output&) {
 void Pair::CheckVouching(NodeIndex node) {
   const std::optional<kv::WitnessStatus>& status = nodes_[node]->failover().status().witness;
   const bool has_vouched = std::exchange(vouches_[node], status && status->vouches);
-  if (has_vouched || !vouches_[node] || has_lost_disk_) return;
+  if (has_vouched || !vouches_[node] || facts().Excused("lost-disk", has_lost_disk_)) return;
   findings_->Compared("vouch", 1);
-  if (const Write* const write = world_->facts()->FindAcknowledged(nodes_[node]->committed_writes()))
+  if (const Write* const write = facts().FindAcknowledged(nodes_[node]->committed_writes()))
     findings_->Violated("vouch", absl::StrCat(NodeId(node), " says that nothing is lost, but lacks ",
                                               ToString(write->timestamp)));
 }
@@ -314,16 +315,16 @@ void Pair::Hurry(uint64_t after_ms, uint64_t for_ms) {
 // ---- Expectations
 
 void Pair::IfStillAlone(uint64_t after_ms, Node::Action action) {
-  if (!is_alone_) return;
+  if (facts().Excused("not-alone", !is_alone_)) return;
   LastsFor(after_ms);
   world_->scheduler()->AfterMs(after_ms, [this, faults = faults_, action = std::move(action)] {
-    if (faults == faults_) action();
+    if (!facts().Excused("not-alone", faults != faults_)) action();
   });
 }
 
 uint64_t Pair::WithLatencies(uint64_t limit_ms) const {
   const uint64_t step_ms = (plan_.latency_max_us + plan_.commit_max_us) / 1000;
-  return limit_ms + (step_ms > 5 ? 20 * step_ms : 0);
+  return limit_ms + (facts().Excused("slow-disk", step_ms > 5) ? 20 * step_ms : 0);
 }
 
 void Pair::ExpectService(const std::vector<Node*>& nodes, uint64_t limit_ms, uint64_t slow_ms) {
@@ -336,7 +337,8 @@ void Pair::ExpectAnyService(uint64_t limit_ms, uint64_t slow_ms) {
 
 void Pair::AwaitService(const std::vector<Node*>& nodes, uint64_t limit_ms, uint64_t slow_ms) {
   // A small window holds one transaction, so each one ahead of the probe needs a slow flush of its own.
-  const uint64_t end_ms = limit_ms + (plan_.window_bytes <= kSmallWindowBytes ? 2 * slow_ms : slow_ms);
+  const uint64_t more_ms = plan_.window_bytes <= kSmallWindowBytes ? 2 * slow_ms : slow_ms;
+  const uint64_t end_ms = limit_ms + (facts().Excused("slow-disk", slow_ms > 0) ? more_ms : 0);
   const auto probe = std::make_shared<Probe>();
   for (const Node* const node : nodes) {
     IfStillAlone(world_->random()->Between(0, std::min(limit_ms / 2, kProbeDelayMsMax)),
@@ -362,12 +364,12 @@ void Pair::SendProbe(NodeIndex node, uint64_t limit_ms, const std::shared_ptr<Pr
 }
 
 void Pair::ExpectSteadyPrimary(const Node* node) {
-  if (is_alone_ && node->Executes() && !steady_tenures_[node->index()])
+  if (!facts().Excused("not-alone", !is_alone_) && node->Executes() && !steady_tenures_[node->index()])
     steady_tenures_[node->index()] = node->tenure();
 }
 
 void Pair::ExpectSteadyRoutes(std::optional<uint64_t> for_ms) {
-  if (!is_alone_) return;
+  if (facts().Excused("not-alone", !is_alone_)) return;
   CheckSteadiness();
   steady_tenures_ = {nodes_[0]->tenure(), nodes_[1]->tenure()};
   if (for_ms) IfStillAlone(*for_ms, [this] { CheckSteadiness(); });

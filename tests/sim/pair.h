@@ -10,8 +10,8 @@
 // | asks   | the pair waits for an operator after the loss of all named disks, and never without a loss     |
 // | vouch  | a node that says that nothing is lost has every acknowledged write, and is the only primary    |
 //
-// The promise to act as one store ends for the rest of the run if the plan has one of the causes in
-// PromiseEnds(). No decision of a node ends it.
+// The promise to act as one store ends for the rest of the run if the plan has the cause of one of the first
+// excuses in excuses.h. No decision of a node ends it.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_SIM_PAIR_H_
@@ -31,11 +31,6 @@
 namespace lamppost::sim {
 
 class World;
-
-// Why a pair no longer has to act as one store. docs/internals/testing.md has the sentence that admits each.
-enum class PromiseEnd { kCut, kSecondFault, kNoCopy, kOldDisk, kOtherWitness };
-// Their names, in this order.
-const std::vector<std::string>& PromiseEnds();
 
 class Pair : public Observer {
  public:
@@ -58,14 +53,14 @@ class Pair : public Observer {
   // The nodes may not reach each other for their timeout, or one may start alone.
   void NoteCut();
   // A limit of the witness applies if another fault strikes before the pair has recovered.
-  void NoteLimit(PromiseEnd limit);
+  void NoteLimit(Excuse limit);
   // Gives the node an empty disk, or a copy from the time of the first fault. A run loses one disk at most;
   // returns false for a further one.
   bool ReplaceDisk(Node* node, bool is_empty, uint64_t down_ms);
   // Gives both nodes an empty disk at once, however many disks the run has lost.
   void EmptyBothDisks(uint64_t down_ms);
   // The witness can no longer tell that writes are lost.
-  void ForgetRecord() { needs_operator_ = false; }
+  void ForgetRecord();
   // Forces each node that asks for it.
   void ActAsOperator();
   // As Node::Force.
@@ -98,12 +93,13 @@ class Pair : public Observer {
   };
 
   uint64_t now_ms() const;
+  const Facts& facts() const;
   void AwaitService(const std::vector<Node*>& nodes, uint64_t limit_ms, uint64_t slow_ms);
   void SendProbe(NodeIndex node, uint64_t limit_ms, const std::shared_ptr<Probe>& probe);
   // Runs the action later, if no other fault has struck by then.
   void IfStillAlone(uint64_t after_ms, Node::Action action);
   void CheckSteadiness();
-  void EndPromises(PromiseEnd why);
+  void EndPromises(Excuse why);
   void NoteDiskLoss(NodeIndex node);
   void FollowLateRelease();
   void CheckVouching(NodeIndex node);
@@ -118,7 +114,7 @@ class Pair : public Observer {
   bool has_recovered_ = false;
   bool is_alone_ = false;
   bool have_promises_ended_ = false;
-  std::optional<PromiseEnd> limit_;                        // Since the latest recovery.
+  std::optional<Excuse> limit_;                            // Since the latest recovery.
   std::set<NodeIndex> lossy_nodes_;                        // Since the latest recovery.
   std::array<std::optional<uint64_t>, 2> steady_tenures_;  // By node: the one that it must keep.
   std::array<std::unique_ptr<Disk>, 2> old_disks_;         // Null once a disk is lost.

@@ -259,7 +259,7 @@ void SlowFlushesAtBoth(const Scene& scene) {
 // With interval, the node serves as usual until its next flush has stalled.
 void StuckDisk(const Scene& scene) {
   scene.pair->ExpectSteadyPrimary(scene.other);
-  if (scene.plan.durability == kv::Durability::kSync)
+  if (!scene.world->facts()->Excused("slow-disk", scene.plan.durability != kv::Durability::kSync))
     scene.pair->ExpectService({scene.other}, scene.plan.FailOverMs());
   scene.victim->Hang(Thread::kFlushes, 1000 * (kStallMs + scene.for_ms));
   scene.world->CauseCommit(scene.victim->index());
@@ -363,7 +363,9 @@ void Disturb(const Scene& scene) {
 void ExpectServiceInCut(const Scene& scene, uint64_t limit_ms) {
   if (scene.plan.HasWitness()) {
     scene.pair->ExpectAnyService(scene.plan.FailOverMs());
-    if (scene.plan.latency_max_us + scene.plan.commit_max_us > 5000) return;
+    if (scene.world->facts()->Excused("slow-disk",
+                                      scene.plan.latency_max_us + scene.plan.commit_max_us > 5000))
+      return;
     for (const Node* node : {scene.victim, scene.other}) scene.pair->ExpectSteadyPrimary(node);
   } else if (const uint64_t served_ms = scene.pair->WithLatencies(limit_ms); scene.for_ms > served_ms + 1) {
     scene.pair->ExpectService({scene.victim, scene.other}, limit_ms);
@@ -564,7 +566,7 @@ bool ChangeWitness(World* world, const Strike& strike) {
   if (world->tally()->strikes.contains(strike.fault)) return false;
   const Scene scene(world, strike);
   world->Struck(strike.fault);
-  scene.pair->NoteLimit(PromiseEnd::kOtherWitness);
+  scene.pair->NoteLimit("other-witness");
   scene.pair->ForgetRecord();
   std::deque<std::string> urls = {"W2", "W2"};
   if (scene.IsVariant(50)) urls.insert(urls.begin(), 2, "");

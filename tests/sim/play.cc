@@ -93,6 +93,7 @@ std::string ToText(const SweepSummary& summary) {
   absl::StrAppend(&text, "faults:  ", CountFaults(summary.tally), "\n");
   absl::StrAppend(&text, "checked: ", Counts(summary.tally.checked), "\n");
   absl::StrAppend(&text, "writes:  ", Counts(summary.tally.fates), "\n");
+  absl::StrAppend(&text, "excused: ", Counts(summary.tally.excuses.UsesByName()), "\n");
   absl::StrAppend(&text, "exempt:  ", Counts(summary.tally.exemptions), "\n");
   absl::StrAppend(&text, "ended:   ", Counts(summary.tally.promise_ends), "\n");
   absl::StrAppend(&text, "other:   ", Counts(summary.tally.other), "\n");

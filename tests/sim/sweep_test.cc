@@ -14,8 +14,8 @@
 #include "gtest/gtest.h"
 #include "tests/oracle/oracle.h"
 #include "tests/sim/check.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/faults.h"
-#include "tests/sim/pair.h"
 #include "tests/sim/pair_faults.h"
 #include "tests/sim/plan_text.h"
 #include "tests/sim/play.h"
@@ -58,7 +58,8 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (const Fault& fault : Faults()) EXPECT_GE(Count(tally.strikes, fault.name), 5) << fault.name;
   for (const PairFault& fault : PairFaults()) EXPECT_GE(Count(tally.strikes, fault.name), 5) << fault.name;
   for (size_t i = 0; i < kRates; ++i) EXPECT_GE(tally.rates[i], 100u) << NameOf(static_cast<Rate>(i));
-  for (const std::string& end : PromiseEnds()) EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
+  for (const char* end : {"cut", "second-fault", "no-copy", "old-disk", "other-witness"})
+    EXPECT_GE(Count(tally.promise_ends, end), 1) << end;
   // These checks wait for a rare event. tests/history does not count the comparisons of I9.
   const std::map<std::string, uint64_t> rare = {
       {"I9", 0}, {"I13", 30}, {"absent", 100}, {"asks", 2}, {"readiness", 30}, {"sweep", 30}, {"vouch", 100}};
@@ -127,17 +128,19 @@ TEST(ExemptionTest, EachExemptionIsNeeded) {
 // A row of the table of excuses has a name, the case, and a quotation.
 TEST(ExemptionTest, TheUsersPagesAdmitEachExcuse) {
   const std::string admitted = ReadPage("reference/guarantees.md") + ReadPage("reference/merging.md");
-  std::set<std::string> unlisted = oracle::Oracle::Exemptions();
-  unlisted.insert(PromiseEnds().begin(), PromiseEnds().end());
+  const std::set<std::string> excuses(std::begin(kExcuses), std::end(kExcuses));
+  std::set<std::string> listed;
   const std::regex row(R"re(\| `([a-z-]+)` \|.*\| "(.*)" \|)re");
   std::ifstream page("docs/internals/testing.md");
   for (std::string line; std::getline(page, line);) {
     std::smatch cells;
     if (!std::regex_match(line, cells, row)) continue;
-    unlisted.erase(cells[1]);
+    listed.insert(cells[1]);
     EXPECT_TRUE(absl::StrContains(admitted, cells[2].str())) << "no page for users admits " << cells[1];
   }
-  EXPECT_EQ(unlisted, std::set<std::string>());
+  EXPECT_EQ(listed, excuses);
+  for (const std::string& exemption : oracle::Oracle::Exemptions())
+    EXPECT_TRUE(excuses.contains(exemption)) << exemption;
 }
 
 }  // namespace

@@ -7,6 +7,7 @@
 #include <map>
 #include <string>
 
+#include "tests/sim/excuses.h"
 #include "tests/sim/plan.h"
 
 namespace lamppost::sim {
@@ -15,15 +16,17 @@ struct Tally {
   std::array<uint64_t, kRates> rates = {};  // The number of messages that each rate has affected.
   std::map<std::string, uint64_t> strikes;  // By the name of the fault; 0: given up.
   std::map<std::string, uint64_t> checked;  // Comparisons, by invariant.
+  Excuses excuses;
   // As in oracle::Verdict.
   std::map<std::string, uint64_t> fates;
   std::map<std::string, uint64_t> exemptions;
-  std::map<std::string, uint64_t> promise_ends;  // By the names of PromiseEnds().
+  std::map<std::string, uint64_t> promise_ends;  // By the names of their excuses.
   std::map<std::string, uint64_t> other;
 
   void Hit(Rate rate) { ++rates[static_cast<size_t>(rate)]; }
   uint64_t HitsOf(Rate rate) const { return rates[static_cast<size_t>(rate)]; }
   void Add(const Tally& more) {
+    excuses.Add(more.excuses);
     for (size_t i = 0; i < kRates; ++i) rates[i] += more.rates[i];
     for (const auto& [name, count] : more.strikes) strikes[name] += count;
     for (const auto& [name, count] : more.checked) checked[name] += count;

@@ -106,7 +106,7 @@ World::World(const Plan& plan, const std::vector<Observer*>& observers)
       random_(plan.seed),
       scheduler_(plan.events_max),
       findings_(&tally_, &observers_),
-      facts_(plan),
+      facts_(plan, &tally_.excuses),
       checks_(AllChecks(&facts_, &findings_)),
       bookkeeper_(std::make_unique<Bookkeeper>(this)) {
   observers_.Add(&facts_);
@@ -534,7 +534,7 @@ history::History World::TakeHistory() {
   const auto is_left_out = [this](const std::string& key) {
     return facts_.IsRotten(key) || facts_.IsRevived(key);
   };
-  history_.disk_losses = facts_.losses();
+  if (facts_.Excused("lost-disk", facts_.AnyDiskLost())) history_.disk_losses = facts_.losses();
   // For the clients, an eviction is an EXPIRE of another client, which deletes the key and has got no reply.
   for (const auto& [key, writes] : facts_.changes()) {
     for (const Write* write : writes) {

@@ -16,9 +16,10 @@ bool CarriesWrites(const Packet& packet) {
 }
 
 // Whether the reservation is nearly used up, so that an answer to a client may repeat a counter.
-bool MayRepeat(const Node& node) {
+bool MayRepeat(const Facts& facts, NodeIndex index) {
   constexpr uint64_t kHeadroom = 64;
-  return node.counter_limit() <= node.counter() + kHeadroom;
+  const Node& node = facts.node(index);
+  return facts.Excused("spent-reservation", node.counter_limit() <= node.counter() + kHeadroom);
 }
 
 }  // namespace
@@ -83,7 +84,7 @@ void ClockCondition::OnReleased(NodeIndex node) {
 void ClockCondition::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
   if (request.is_redis) return;
   Floors& floors = floors_[node];
-  CheckCounter(node, reply.clock, MayRepeat(facts().node(node)) ? floors.lasting : floors.Greatest() + 1,
+  CheckCounter(node, reply.clock, MayRepeat(facts(), node) ? floors.lasting : floors.Greatest() + 1,
                "an answer to a client");
   floors.lasting = std::max(floors.lasting, reply.clock);
 }
@@ -108,7 +109,9 @@ void UniqueTimestamps::OnReceived(NodeIndex, const Packet& packet, uint64_t) {
 }
 
 void UniqueTimestamps::OnDiskExchanged(NodeIndex node) {
-  for (auto& [incarnation, counters] : latest_[node]) counters.issued = counters.received;
+  for (auto& [incarnation, counters] : latest_[node]) {
+    if (Excused("lost-clock")) counters.issued = counters.received;
+  }
 }
 
 void UniqueTimestamps::CheckIsNew(NodeIndex node, uint64_t incarnation, uint64_t counter) {
@@ -197,7 +200,7 @@ void OnlyEventsMoveTheClock::OnAttempted(NodeIndex node, const kv::Output& outpu
 }
 
 void OnlyEventsMoveTheClock::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
-  if (request.is_redis || (reply.clock <= expected_[node] && MayRepeat(facts().node(node)))) return;
+  if (request.is_redis || (reply.clock <= expected_[node] && MayRepeat(facts(), node))) return;
   CheckClock(node, expected_[node] + 1, expected_[node] + 1, reply.clock, "an answer");
 }
 

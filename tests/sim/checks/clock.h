@@ -29,7 +29,9 @@ class ClockCondition : public Check {
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
-  void OnDiskExchanged(NodeIndex node) override { floors_[node] = {}; }
+  void OnDiskExchanged(NodeIndex node) override {
+    if (Excused("lost-clock")) floors_[node] = {};
+  }
 
  private:
   // The greatest counters in a node's past.

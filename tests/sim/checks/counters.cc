@@ -26,7 +26,6 @@ void IncrementsAddUp::OnEnd() {
   }
 }
 
-// A node that has lost data has also lost request ids.
 void IncrementsAddUp::CheckRetries(const std::vector<const Write*>& increments) {
   std::set<std::string> request_ids;
   for (const Write* write : increments) {
@@ -34,7 +33,7 @@ void IncrementsAddUp::CheckRetries(const std::vector<const Write*>& increments) 
       return loss.node == NodeId(write->coordinator);
     };
     if (write->request_id.empty() || !write->committed ||
-        std::any_of(facts().losses().begin(), facts().losses().end(), is_coordinator))
+        Excused("lost-ids", std::any_of(facts().losses().begin(), facts().losses().end(), is_coordinator)))
       continue;
     Compared();
     if (!request_ids.insert(write->request_id).second)
@@ -48,7 +47,7 @@ void IncrementsAddUp::CheckSum(const std::string& key, const std::vector<const W
   bool is_counter = false;
   for (const Write* write : increments) {
     const int64_t delta = write->Find(key)->edit->delta;
-    const bool must_count = write->committed && !write->gone;
+    const bool must_count = facts().MustBeKept(*write);
     is_counter |= must_count;
     if (must_count || delta < 0) least += delta;
     if (must_count || delta > 0) greatest += delta;

@@ -12,7 +12,7 @@ namespace lamppost::sim {
 bool RemovedElementsStayRemoved::WasEnded(const Write& write, const std::string& stored_key) const {
   const std::string key(kv::OwnerOf(stored_key));
   return absl::c_any_of(facts().changes().at(key), [&](const Write* later) {
-    if (later->internal || !later->committed || later->gone || later->number <= write.number) return false;
+    if (later->internal || later->number <= write.number || !facts().MustBeKept(*later)) return false;
     const Write::Change& header = *later->Find(key);
     const Write::Change* const element = later->Find(stored_key);
     const Write::Change* const replaced =

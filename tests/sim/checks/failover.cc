@@ -65,8 +65,8 @@ std::string ResultText(const kv::Proposal& proposal, const kv::WriteResult& resu
 
 void RepliesAreDurable::OnReply(NodeIndex node, const Request&, const Reply& reply) {
   const Timestamp& version = reply.written.version;
-  if (!facts().plan().IsPair() || facts().plan().durability != kv::Durability::kSync || version.counter == 0)
-    return;
+  if (!facts().plan().IsPair() || version.counter == 0) return;
+  if (Excused("interval", facts().plan().durability != kv::Durability::kSync)) return;
   Compared();
   for (const Origin& member : facts().node(node).state().epoch.in_sync) {
     if (!facts().node(NodeOfId(member.node_id)).flushed_writes().Covers(version))
@@ -99,28 +99,30 @@ void InSyncNodesHaveWholeWrites::OnCommitted(NodeIndex node, const kv::Output&) 
 }
 
 void PrimaryIsComplete::OnRecovered(NodeIndex primary) {
-  if (!facts().KeepsPromises() && facts().AnyDiskLost()) return;
+  if (!facts().KeepsPromises() && Excused("lost-disk", facts().AnyDiskLost())) return;
   Compared();
   if (const Write* const write = facts().FindAcknowledged(facts().node(primary).committed_writes()))
     Violated(absl::StrCat("the primary ", NodeId(primary), " lacks ", ToString(write->timestamp)));
 }
 
 void OnlyUnconfirmedWritesAreUndone::CheckShown(const Write& write) {
-  const bool has_all_writes =
-      facts().KeepsPromises() || (!facts().plan().HasWitness() && !facts().AnyDiskLost());
-  if (has_all_writes && write.undone && write.acknowledged)
+  if (!write.undone || !write.acknowledged) return;
+  if (facts().KeepsPromises() ||
+      (!facts().plan().HasWitness() && !Excused("lost-disk", facts().AnyDiskLost())))
     Violated(absl::StrCat(NodeId(write.coordinator), " has undone ", ToString(write.timestamp),
                           ", which a reply shows"));
 }
 
-// The ledger keeps the strings that were not overwritten in the same group.
+// Judges only strings, and only if no client's write of the same group can have replaced them.
 void OnlyUnconfirmedWritesAreUndone::CheckLedger(NodeIndex node, const std::string& key,
                                                  const Timestamp& undone) {
   const Write::Change& change = *facts().FindChange(undone, key);
   const Write::Change* const restored = facts().HeldChange(node, key);
-  if (!facts().KeepsPromises() || !kv::IsClientKey(key) || !facts().IssuedBy(node).empty() ||
-      !change.ReadAt(facts().node(node).WallMs()).value || kv::IsCollection(change.value->kind) ||
-      (restored != nullptr && restored->value == change.value) || facts().plan().ledger_entries_max < 1000)
+  const bool is_string = kv::IsClientKey(key) && change.value && !kv::IsCollection(change.value->kind);
+  if (!is_string || !facts().IssuedBy(node).empty() || !facts().KeepsPromises()) return;
+  if (Excused("lost-after-expiry", !change.ReadAt(facts().node(node).WallMs()).value) ||
+      Excused("equal-value", restored != nullptr && restored->value == change.value) ||
+      Excused("full-ledger", facts().plan().ledger_entries_max < 1000))
     return;
   const auto keeps_it = [&](const auto& held) {
     const Write::Change* const entry =
@@ -166,7 +168,7 @@ void UnconfirmedWritesStay::CheckRemoval(NodeIndex node, const std::string& key,
 }
 
 void UnconfirmedWritesStay::OnCommitted(NodeIndex node, const kv::Output&) {
-  if (!facts().plan().IsPair() || facts().AnyDiskLost()) return;
+  if (!facts().plan().IsPair() || Excused("lost-disk", facts().AnyDiskLost())) return;
   for (const Facts::Removed& removed : facts().removed()) CheckRemoval(node, removed.key, removed.version);
   for (const Facts::Stored& stored : facts().stored()) {
     const Write* const write = facts().Find(stored.version.timestamp);
@@ -181,7 +183,7 @@ void SkippedDeletionsMissNothing::OnSkippedDeletion(NodeIndex node, const std::s
   if (!facts().changes().contains(key)) return;
   const kv::VersionVector& known = facts().node(node).replicator().version_vector();
   for (const Write* write : facts().changes().at(key)) {
-    if (!write->acknowledged || write->gone || known.Covers(write->timestamp)) continue;
+    if (!write->acknowledged || known.Covers(write->timestamp) || facts().IsGone(*write)) continue;
     return Violated(absl::StrCat("node ", NodeId(node), " deletes ", key, " without a tombstone, but lacks ",
                                  ToString(write->timestamp)));
   }
@@ -250,14 +252,15 @@ void RetriesRunOnce::OnCommitted(NodeIndex node, const kv::Output&) {
 
 bool RetriesRunOnce::RunsOnce(const Named& named) const {
   if (named.is_reused) return false;
-  return facts().KeepsPromises() ||
-         (named.counts_or_decides && !facts().plan().HasWitness() && !facts().AnyDiskLost());
+  if (facts().KeepsPromises()) return true;
+  return !facts().plan().HasWitness() && !Excused("repeated-write", !named.counts_or_decides) &&
+         !Excused("lost-ids", facts().AnyDiskLost());
 }
 
 void RetriesRunOnce::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
   const auto it = named_.find(request.proposal.request_id);
   if (it == named_.end() || !RunsOnce(it->second)) return;
-  if (it->second.earlier_attempts.erase({node, request.proposal.id}) > 0) return;
+  if (Excused("declined-attempt", it->second.earlier_attempts.erase({node, request.proposal.id}) > 0)) return;
   std::string& first = it->second.result;
   const bool has_effect = reply.written.version.counter != 0;
   const bool stays = has_effect || (IsDeclined(reply.result()) &&
@@ -266,7 +269,7 @@ void RetriesRunOnce::OnReply(NodeIndex node, const Request& request, const Reply
   Compared();
   const std::string result =
       reply.status.ok() ? ResultText(request.proposal, reply.written) : ErrorReason(reply.status);
-  if (first.empty() && stays) {
+  if (first.empty() && !Excused("declined-attempt", !stays)) {
     first = result;
     it->second.has_effect = has_effect;
   }
@@ -278,7 +281,7 @@ void RetriesRunOnce::OnEnd() {
   std::map<std::string, int> effects;
   for (const auto& [origin, writes] : facts().writes()) {
     for (const std::unique_ptr<Write>& write : writes) {
-      const bool was_kept = (write->acknowledged && !write->undone) || (write->committed && !write->gone);
+      const bool was_kept = (write->acknowledged && !write->undone) || facts().MustBeKept(*write);
       if (was_kept && facts().node(0).committed_writes().Covers(write->timestamp))
         ++effects[write->request_id];
     }
@@ -327,7 +330,7 @@ void OnlyTheLimitEvicts::OnAttempted(NodeIndex node, const kv::Output& output, u
 }
 
 void NoRepairIsNeeded::OnSent(const Packet& packet) {
-  if (!facts().KeepsPromises() || facts().AnyDiskLost() || packet.IsAnswer()) return;
+  if (packet.IsAnswer() || !facts().KeepsPromises() || Excused("lost-disk", facts().AnyDiskLost())) return;
   Compared();
   if (std::get<kv::SyncMessage>(packet.body).repair_buckets != 0)
     Violated(absl::StrCat(NodeId(packet.from), " repairs its peer"));

@@ -54,8 +54,8 @@ void LedgerIsCorrect::CheckSize() {
       }
     }
   }
-  if (drops == nullptr || recorded.size() >= entries_max)
-    return;  // Losses for which one group has no room are never recorded.
+  // Losses for which one group has no room are never recorded.
+  if (drops == nullptr || Excused("full-ledger", recorded.size() >= entries_max)) return;
   Violated(absl::StrCat("write ", ToString(drops->timestamp),
                         " drops ledger entries, although there were never more than ", recorded.size()));
 }
@@ -74,7 +74,7 @@ void LedgerIsCorrect::OnEnd() {
   }
   for (const auto& [origin, writes] : facts().writes()) {
     for (const std::unique_ptr<Write>& write : writes) {
-      if (!write->internal && write->committed && !write->gone) CheckResolved(*write, entries, dropped);
+      if (!write->internal && facts().MustBeKept(*write)) CheckResolved(*write, entries, dropped);
     }
   }
 }
@@ -85,7 +85,8 @@ void LedgerIsCorrect::CheckResolved(const Write& write, const std::map<std::stri
                                     const std::set<std::string>& dropped) {
   for (const Write::Change& change : write.changes) {
     const auto entry = entries.find(change.key);
-    if (entry == entries.end() || facts().IsRotten(change.key) || dropped.count(change.key) > 0) continue;
+    if (entry == entries.end() || facts().IsRotten(change.key)) continue;
+    if (Excused("reopened-conflict", dropped.contains(change.key))) continue;
     Compared();
     if (entry->second.resolution != kv::Resolution::kOpen) continue;
     Violated(absl::StrCat("the conflict about ", ToString(entry->second.loser.timestamp), " of ",

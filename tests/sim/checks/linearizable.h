@@ -31,7 +31,7 @@ class RepliesAreLinearizable : public Check {
   void OnAbandoned(NodeIndex node, const kv::Output& output) override;
   void OnCommitFailed(NodeIndex node, const kv::Output& output) override { OnAbandoned(node, output); }
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
-  void OnPromisesEnded() override { CheckHistory(); }
+  void OnPromisesEnded(Excuse) override { CheckHistory(); }
   void OnEnd() override;
   void OnNotSettled(const std::string&) override;
 

@@ -11,7 +11,7 @@ bool UnreadyNodesDoNotRead::IsUnready(NodeIndex node) const {
   const kv::Replicator& replicator = facts().node(node).replicator();
   if (replicator.local_state().removed) return true;
   // After the removal of its last peer, no further data can come (last_peer_removed_while_filling.plan).
-  if (replicator.member_count() == 1) return false;
+  if (Excused("removed-member", replicator.member_count() == 1)) return false;
   const std::string id = NodeId(node);
   for (const auto& [origin, counter] : replicator.version_vector()) {
     if (origin.node_id != id && counter != 0) return false;

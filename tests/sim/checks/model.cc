@@ -45,17 +45,21 @@ void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, co
     if (!is_allowed) Differs(node, change.key, absl::StrCat(how, ", an eviction against the policy"));
     return;
   }
-  const NodeIndex awaited = removal.given_up.contains(node) ? removal.coordinator : node;
-  if (!removed.IsExpired(facts().WasAlwaysMember(node) ? facts().node(awaited).HighestWallMs()
-                                                       : facts().HighestWallMs()))
+  const auto is_outside = [&](NodeIndex other) {
+    return Excused("expired-without-member", !facts().WasAlwaysMember(other));
+  };
+  const auto is_given_up = [&](NodeIndex other) {
+    return Excused("expired-without-member", removal.given_up.contains(other));
+  };
+  const NodeIndex awaited = is_given_up(node) ? removal.coordinator : node;
+  if (!removed.IsExpired(is_outside(node) ? facts().HighestWallMs() : facts().node(awaited).HighestWallMs()))
     Differs(node, change.key, how);
-  if (node != removal.coordinator || facts().AnyDiskLost() || !facts().WasAlwaysMember(node)) return;
+  if (node != removal.coordinator || Excused("lost-disk", facts().AnyDiskLost()) || is_outside(node)) return;
   for (const Write* write : facts().changes().at(change.key)) {
-    const bool is_awaited = write->committed && !write->undone && !write->internal &&
-                            facts().WasAlwaysMember(write->coordinator) &&
-                            !removal.given_up.contains(write->coordinator) &&
-                            !removed.IsExpired(write->highest_unix_ms);
-    if (is_awaited && !removal.version_vector.Covers(write->timestamp))
+    const bool is_missed = write->committed && !write->undone && !write->internal &&
+                           !removed.IsExpired(write->highest_unix_ms) &&
+                           !removal.version_vector.Covers(write->timestamp);
+    if (is_missed && !is_outside(write->coordinator) && !is_given_up(write->coordinator))
       Differs(node, change.key, absl::StrCat(how, ", which did not wait for ", ToString(write->timestamp)));
   }
 }
@@ -97,7 +101,7 @@ void ValuesFollowTheModel::OnCommitted(NodeIndex node, const kv::Output&) {
   }
   if (facts().node(node).replicator().IsUndoing()) return;
   std::erase_if(unread_[node], [&](const std::string& key) {
-    if (!HasAllDependencies(node, key)) return false;
+    if (Excused("split-batch", !HasAllDependencies(node, key))) return false;
     CheckContent(node, key);
     return true;
   });
@@ -107,7 +111,7 @@ void ValuesFollowTheModel::CheckFinalElement(const std::string& stored_key, cons
   const model::Element& held = facts().StateAt(0, stored_key)->element;
   model::Element joined = held;
   for (const Write* write : facts().changes().at(stored_key)) {
-    if (write->committed && !write->gone)
+    if (facts().MustBeKept(*write))
       joined = model::Element::Join(joined, write->Find(stored_key)->state->element);
   }
   Compared();

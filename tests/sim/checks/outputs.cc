@@ -37,7 +37,8 @@ void OutputsAreDurable::CheckIncarnation(NodeIndex node, const Timestamp& shown)
 
 void OutputsAreDurable::CheckWrites(NodeIndex node, const kv::VersionVector& shown) {
   const kv::VersionVector& durable = states_[node].front().writes;
-  if (facts().plan().durability != kv::Durability::kSync || shown.IsCoveredBy(durable)) return;
+  if (shown.IsCoveredBy(durable) || Excused("interval", facts().plan().durability != kv::Durability::kSync))
+    return;
   Violated(absl::StrCat("node ", NodeId(node), " shows the writes {", ToString(shown),
                         "}, but has flushed only {", ToString(durable), "}"));
 }

@@ -39,7 +39,7 @@ void RequestsTakeEffectOnce::OnReply(NodeIndex node, const Request& request, con
 }
 
 void RequestsTakeEffectOnce::OnStopped(NodeIndex node, Loss, size_t lost) {
-  if (facts().MayLoseReleased(lost)) Forget(node);
+  if (Excused("lost-ids", facts().MayLoseReleased(lost))) Forget(node);
 }
 
 void RequestsTakeEffectOnce::OnReleased(NodeIndex node) {
@@ -71,7 +71,7 @@ void ReusedIdsAreRejected::Forget(NodeIndex node) {
 }
 
 void ReusedIdsAreRejected::OnStopped(NodeIndex node, Loss, size_t lost) {
-  if (facts().MayLoseReleased(lost)) Forget(node);
+  if (Excused("lost-ids", facts().MayLoseReleased(lost))) Forget(node);
 }
 
 void ReusedIdsAreRejected::OnReleased(NodeIndex node) {

@@ -20,7 +20,9 @@ class RequestsTakeEffectOnce : public Check {
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnReleased(NodeIndex node) override;
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override;
-  void OnDiskExchanged(NodeIndex node) override { Forget(node); }
+  void OnDiskExchanged(NodeIndex node) override {
+    if (Excused("lost-ids")) Forget(node);
+  }
 
  private:
   void Forget(NodeIndex node);
@@ -35,7 +37,9 @@ class ReusedIdsAreRejected : public Check {
   ReusedIdsAreRejected(const Facts* facts, Findings* findings) : Check("I11", facts, findings) {}
   void OnReleased(NodeIndex node) override;
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override;
-  void OnDiskExchanged(NodeIndex node) override { Forget(node); }
+  void OnDiskExchanged(NodeIndex node) override {
+    if (Excused("lost-ids")) Forget(node);
+  }
 
  private:
   void Forget(NodeIndex node);

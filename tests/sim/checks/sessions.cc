@@ -46,7 +46,7 @@ void ReadsCoverTheirSession::CheckRead(NodeIndex node, const Request& request, c
     const uint64_t counter = covered.At(origin);
     for (const std::unique_ptr<Write>& write : writes) {
       if (write->timestamp.counter > counter) break;
-      if (!write->committed || write->gone) continue;
+      if (!facts().MustBeKept(*write)) continue;
       for (const Write::Change& change : write->changes) {
         if (!IsRequested(request, change.key) || facts().IsRotten(change.key)) continue;
         if (!kv::IsClientKey(change.key)) continue;
@@ -109,14 +109,15 @@ void FloorRecordsAreComplete::OnCommitted(NodeIndex node, const kv::Output&) {
     Compared();
     if (!version_vector.Covers(timestamp) || list.IsCoveredBy(version_vector)) continue;
     // With an old disk, an incarnation can continue past a record that has reached no peer.
-    if (const Write* const record = facts().Find(timestamp); record != nullptr && record->gone) continue;
+    if (const Write* const record = facts().Find(timestamp); record != nullptr && facts().IsGone(*record))
+      continue;
     Violated(absl::StrCat("node ", NodeId(node), " covers the floor record ", ToString(timestamp),
                           ", but not the writes that it lists"));
   }
 }
 
 bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered) const {
-  if (facts().DiskLost(node)) return true;
+  if (Excused("lost-disk", facts().DiskLost(node))) return true;
   const Timestamp& version = answered.result.version;
   const Write* const write = facts().Find(version);
   if (write == nullptr) return false;
@@ -140,8 +141,8 @@ void ReplicasHoldTheWrite::OnReleased(NodeIndex node) {
     if (facts().IsUndone(answered.result.version)) continue;
     Compared();
     const size_t required = std::max(answered.result.replicas, answered.proposal.replicas);
-    if (required == 1 && facts().plan().durability == kv::Durability::kInterval)
-      continue;  // Not flushed yet.
+    if (Excused("interval", required == 1 && facts().plan().durability == kv::Durability::kInterval))
+      continue;
     size_t holders = 0;
     for (NodeIndex other = 0; other < facts().size(); ++other) holders += Holds(other, answered) ? 1 : 0;
     if (holders >= required) continue;

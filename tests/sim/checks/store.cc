@@ -15,14 +15,10 @@ Facts::Writes::const_iterator After(const Facts::Writes& writes, uint64_t counte
       [](uint64_t bound, const std::unique_ptr<Write>& write) { return bound < write->timestamp.counter; });
 }
 
-bool MustBeKept(const Write& write) {
-  return write.committed && !write.gone;
-}
-
 // Suppose that C has given D up, and has collected a deletion. While D receives the full Sync of C, it loses
 // that key before it gets C's GC watermark. So does a third node that gets D's data meanwhile.
 bool IsDeletedEarly(const Facts& facts, const std::string& key, const Timestamp& version) {
-  return facts.WasDroppedEarly(key) && facts.IsCollected(key, version);
+  return facts.Excused("given-up", facts.WasDroppedEarly(key) && facts.IsCollected(key, version));
 }
 
 }  // namespace
@@ -31,7 +27,7 @@ void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
   const kv::VersionVector& version_vector = facts().node(node).replicator().version_vector();
   kv::VersionVector& checked = checked_[node];
   facts().ForEachWrite(checked, version_vector, [&](const Write& write) {
-    if (!MustBeKept(write)) return;
+    if (!facts().MustBeKept(write)) return;
     for (const Write::Change& change : write.changes) {
       Compared();
       if (facts().Holds(node, change.key, write.timestamp)) continue;
@@ -46,8 +42,8 @@ void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
 
 void AcknowledgedWritesSurvive::OnStarted(NodeIndex node) {
   Compared();
-  // With kInterval, a power failure may remove writes that were acknowledged in the last second.
-  if (facts().missing().empty() || facts().plan().durability != kv::Durability::kSync) return;
+  if (facts().missing().empty() || Excused("interval", facts().plan().durability != kv::Durability::kSync))
+    return;
   Violated(absl::StrCat("node ", NodeId(node), " has lost its released version of ",
                         facts().missing().front(), " in a restart"));
 }
@@ -55,7 +51,7 @@ void AcknowledgedWritesSurvive::OnStarted(NodeIndex node) {
 void AcknowledgedWritesSurvive::OnEnd() {
   for (const auto& [origin, writes] : facts().writes()) {
     for (const std::unique_ptr<Write>& write : writes) {
-      if (!MustBeKept(*write)) continue;
+      if (!facts().MustBeKept(*write)) continue;
       for (const Write::Change& change : write->changes) {
         for (NodeIndex node = 0; node < facts().size(); ++node) {
           Compared();
@@ -119,7 +115,9 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
     const bool is_out_of_reach = batch.gone || !facts().node(node).HasMember(batch.coordinator);
     const bool was_split = split_at.size() > (is_out_of_reach ? 0 : split_at.count(node)) ||
                            sent_key_by_key_.contains(batch.timestamp);
-    if (!is_covered && (was_split || std::ranges::any_of(facts().changes().at(key), is_higher))) continue;
+    if (Excused("split-batch",
+                !is_covered && (was_split || std::ranges::any_of(facts().changes().at(key), is_higher))))
+      continue;
     Violated(absl::StrCat("node ", NodeId(node), " shows the batch ", ToString(batch.timestamp), " without ",
                           key));
   }
@@ -176,8 +174,10 @@ bool DeletedKeysStayDeleted::WaitsFor(NodeIndex node, NodeIndex other) const {
 // have lost their disk or were given up do not count, because they get a full Sync.
 void DeletedKeysStayDeleted::CheckStable(NodeIndex node, const Facts::Removed& removed) {
   for (NodeIndex other = 0; other < facts().size(); ++other) {
-    if (other == node || facts().DiskLost(other) || !WaitsFor(node, other)) continue;
-    if (facts().HasGivenUp(node, other, removed.version.counter)) continue;
+    if (other == node || Excused("lost-disk", facts().DiskLost(other)) ||
+        Excused("orphan", !WaitsFor(node, other)) ||
+        Excused("given-up", facts().HasGivenUp(node, other, removed.version.counter)))
+      continue;
     Compared();
     const auto held = facts().DurablyHeldBy(other).find(removed.key);
     if (held != facts().DurablyHeldBy(other).end() && !(held->second < removed.version)) continue;
@@ -251,16 +251,15 @@ void NothingDependsOnAFailedCommit::OnSentAfterFailure(NodeIndex node) {
 
 // A new process takes all of its data for durable, and flushes that data before it serves.
 void StableIsDurableEverywhere::OnCommitted(NodeIndex node, const kv::Output&) {
-  if (facts().AnyDiskLost() || !facts().node(node).IsServing()) return;
+  if (!facts().node(node).IsServing() || Excused("lost-disk", facts().AnyDiskLost())) return;
   const uint64_t stable = facts().node(node).replicator().Stable();
   const uint64_t from = std::exchange(checked_[node], std::max(checked_[node], stable));
   if (stable <= from) return;
   for (const auto& [origin, writes] : facts().writes()) {
     for (auto it = After(writes, from); it != writes.end() && (*it)->timestamp.counter <= stable; ++it) {
       const Write& write = **it;
-      if (!MustBeKept(write)) continue;
-      // Writes that a removed node had not sent are lost.
-      if (!facts().node(node).HasMember(write.coordinator)) continue;
+      if (!facts().MustBeKept(write)) continue;
+      if (Excused("removed-member", !facts().node(node).HasMember(write.coordinator))) continue;
       for (const Write::Change& change : write.changes) {
         for (NodeIndex other = 0; other < facts().size(); ++other) {
           if (!facts().node(node).HasMember(other)) continue;

@@ -35,14 +35,14 @@ void WatchIsComplete::Restart() {
 // With kInterval, a power failure may remove reported versions. The watch cannot notice that, so start a new
 // one.
 void WatchIsComplete::OnStopped(NodeIndex node, Loss, size_t lost) {
-  if (facts().MayLoseReleased(lost)) return Restart();
+  if (Excused("lost-watch", facts().MayLoseReleased(lost))) return Restart();
   if (at_ != node) return;
   feed_->Suspend();
   at_.reset();
 }
 
 void WatchIsComplete::OnDiskExchanged(NodeIndex) {
-  Restart();
+  if (Excused("lost-watch")) Restart();
 }
 
 bool WatchIsComplete::MayMoveTo(NodeIndex node) const {
@@ -84,11 +84,11 @@ bool WatchIsComplete::Follow(NodeIndex node) {
         feed_->Begin(facts().node(node).disk().ReaderOf(data.snapshot), data.last_writes, data.gc_watermark);
     if (ErrorReason(begun) == "WATCH_TOO_OLD" && KeepsAllTombstones())
       Violated(absl::StrCat("node ", NodeId(node), " has collected tombstones too early: ", begun.message()));
-    if (!begun.ok()) return false;  // Too old, or the data is damaged.
+    if (Excused("failed-watch", !begun.ok())) return false;  // Too old, or the data is damaged.
     if (facts().KeepsPromises()) NoteRead(*data.snapshot);
   }
   const auto versions = feed_->Next();
-  if (!versions.ok()) return false;
+  if (Excused("failed-watch", !versions.ok())) return false;
   for (const kv::KeyedVersion& version : *versions) CheckEvent(version);
   session_ = replicator.floors().Shorten(feed_->reached());
   if (facts().KeepsPromises() && feed_->IsConsistent(data.last_writes)) CheckCopy();
@@ -116,7 +116,8 @@ void WatchIsComplete::CheckCopy() {
 bool WatchIsComplete::MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const {
   if (facts().Outlives(to, key, from)) return true;
   const Write* const write = facts().Find(to);
-  return write != nullptr && !facts().WasAlwaysMember(write->coordinator) && facts().IsCollected(key, from);
+  return Excused("orphan", write != nullptr && !facts().WasAlwaysMember(write->coordinator) &&
+                               facts().IsCollected(key, from));
 }
 
 void WatchIsComplete::CheckEvent(const kv::KeyedVersion& version) {
@@ -142,7 +143,7 @@ void WatchIsComplete::CheckEvent(const kv::KeyedVersion& version) {
 
 void WatchIsComplete::OnEnd() {
   for (NodeIndex node = 0; node < facts().size(); ++node) {
-    if (!MayMoveTo(node)) continue;  // It has reported writes that were lost with a disk.
+    if (Excused("lost-watch", !MayMoveTo(node))) continue;
     MoveTo(node);
     while (feed_->IsInRound() || feed_->IsBehind(facts().node(node).view().last_writes)) {
       if (!Follow(node)) return;
@@ -151,13 +152,15 @@ void WatchIsComplete::OnEnd() {
         kv::testing::Dump(*facts().node(node).view().snapshot, kv::testing::Tombstones::kIncluded);
     Compared();
     for (const auto& [key, version] : contents) {
-      // If a node loses its disk after sending only some of its writes, version vectors may never cover them.
       if (!kv::IsClientKey(key) || facts().IsRotten(key)) continue;
-      const bool covered = facts().node(node).view().version_vector.Covers(version.timestamp);
-      if (!covered || (view_.count(key) > 0 && view_[key] == version.timestamp)) continue;
+      if (view_.count(key) > 0 && view_[key] == version.timestamp) continue;
       if (version.IsTombstone() && with_value_.count(key) == 0) continue;  // Never reported with a value.
+      // If a node loses its disk after sending only some of its writes, version vectors may never cover them.
+      if (Excused("unwatched-write", !facts().node(node).view().version_vector.Covers(version.timestamp)))
+        continue;
       // The write has lost at a third member that still had the tombstone. No watch reports the later repair.
-      if (facts().size() > 2 && facts().OutlivesAny(version.timestamp, key)) continue;
+      if (Excused("unwatched-write", facts().size() > 2 && facts().OutlivesAny(version.timestamp, key)))
+        continue;
       Violated(absl::StrCat("the watch has not reported ", ToString(version.timestamp), " of ", key,
                             ", which node ", NodeId(node), " holds at the end"));
     }
