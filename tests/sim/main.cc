@@ -76,7 +76,7 @@ class Drawer {
       file_ << *states;
     }
     file_ << *drawing;
-    return file_.fsync() ? absl::OkStatus() : CannotWrite();
+    return file_.flush() ? absl::OkStatus() : CannotWrite();
   }
 
  private:
@@ -134,7 +134,7 @@ int ShrinkPlan(const Options& options) {
   }
   std::ofstream file(options.out_file);
   file << text;
-  if (file.fsync()) return 0;
+  if (file.flush()) return 0;
   std::cerr << "sim: cannot write " << options.out_file << "\n";
   return 2;
 }
