@@ -35,8 +35,9 @@ def targets_in_ci(folder):
         if TAGS_OUTSIDE_CI.isdisjoint(attributes.get("tags", [])):
             targets.append(attributes)
 
-    def load(_, *rules):
-        functions.update({rule: add_test if rule.endswith("_test") else ignore for rule in rules})
+    def load(_, *names):
+        for name in names:
+            functions[name] = [] if name.isupper() else add_test if name.endswith("_test") else ignore
 
     def glob(include, exclude=()):
         return [path.name for pattern in include for path in folder.glob(pattern) if not any(map(path.match, exclude))]
@@ -49,8 +50,10 @@ def targets_in_ci(folder):
 
 
 def runs(target, path, case):
-    """The arguments of a Python test select a module, with or without "_test", or one of its classes."""
+    """A python_test selects a module or one of its classes. So do the arguments of a script, which may omit "_test"."""
     selectors = {path.stem, path.stem.removesuffix("_test"), f"{path.stem}.{case.partition('.')[0]}"}
+    if "srcs" not in target:
+        return target.get("cases", target["name"]) in selectors
     return path.name in target["srcs"] or not selectors.isdisjoint(target.get("args", []))
 
 
