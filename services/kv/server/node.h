@@ -1,5 +1,4 @@
-// A complete node: storage, replicator, driver, links and gRPC server, started in order and stopped in
-// reverse.
+// A complete node: storage, core, driver, links and gRPC server, started in order and stopped in reverse.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_NODE_H_
 
@@ -75,7 +74,7 @@ struct NodeEnvironment {
 // How far a node has sent its writes.
 struct Delivery {
   OwedWrites owed;
-  VersionVector last_writes;  // As in Replicator.
+  VersionVector last_writes;  // As DataSet::LastWrites.
   bool is_decided = false;    // As ReplicatorView::IsIncarnationDecided.
   bool reaches_peer = false;
   bool has_stuck_peer = false;      // A peer accepts this node's Syncs, but needs data that it cannot read.

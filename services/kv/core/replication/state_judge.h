@@ -61,7 +61,7 @@ class StateJudge {
   const ReplicatorView& replicator_;
   uint64_t now_ms_;
   std::map<PeerIndex, Goal> goals_;
-  uint64_t furthest_frame_ = 0;  // As in Replicator, at the latest Update.
+  uint64_t furthest_frame_ = 0;  // As in Receiver, at the latest Update.
   VersionVector received_;       // DataState::received at the latest Update with a goal.
   uint64_t received_ms_ = 0;     // When it last changed.
   bool is_starting_ = true;      // Until the first wait ends.

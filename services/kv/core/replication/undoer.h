@@ -28,7 +28,7 @@ class Undoer {
   // of keys. No effect after DATA_LOSS, or during an undo. REQUIRES: the incarnation is decided. No peer
   // should have these writes, or accept them later; otherwise a repair brings them back.
   absl::StatusOr<size_t> Begin(uint64_t kept_counter);
-  // Whether an undo is in progress, and the node can store its next steps.
+  // Whether an undo is in progress, and will end without the help of an operator.
   bool HasWork() const { return data_.IsUndoing() && node_.IsDecided() && node_.CanStore(); }
   // Does the share of one group. REQUIRES: HasWork().
   void TakeSteps();

@@ -72,16 +72,11 @@ absl::Status CheckCondition(v1::SnapshotCondition condition, const ReplicatorVie
   return absl::OkStatus();
 }
 
-// Whether an undo is running, and will end without the help of an operator.
-bool IsUndoProceeding(const ReplicatorView& replicator) {
-  return replicator.data().IsUndoing() && replicator.NextTimeoutMs() == 0;
-}
-
 // Returns how long a call waits from now on for its unconfirmed writes, or nothing if they will be confirmed
 // or undone without the help of an operator or of an absent node. A primary that can do neither stops
 // executing.
 std::optional<absl::Duration> PatienceOf(const ReplicatorView& replicator, const Route& route) {
-  if (IsUndoProceeding(replicator)) return std::nullopt;
+  if (replicator.undoer().HasWork()) return std::nullopt;
   if (route.kind == Route::Kind::kWait) return kStreamSessionWaitMax;  // So that a client gets the reason.
   if (route.kind == Route::Kind::kRefuse) return absl::ZeroDuration();
   return std::nullopt;
@@ -198,7 +193,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   struct Taken {
     std::unique_ptr<SnapshotWriter> writer;
     uint64_t last_counter;  // Later writes of the node have greater ones.
-    uint64_t undos;         // As in Replicator.
+    uint64_t undos;         // As in Undoer.
   };
 
   void AwaitSession() {
@@ -214,7 +209,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void Step(const ReplicatorView& replicator) {
     if (taken_ && taken_->undos != replicator.undoer().undos()) taken_.reset();
     const bool is_as_is = request_.condition() == v1::SNAPSHOT_CONDITION_NONE;
-    if (!taken_ && !(is_as_is ? IsUndoProceeding(replicator) : replicator.data().IsUndoing())) {
+    if (!taken_ && !(is_as_is ? replicator.undoer().HasWork() : replicator.data().IsUndoing())) {
       const absl::Status status = CheckCondition(request_.condition(), replicator, *node_context_->driver());
       if (!status.ok()) return Fail(status);
       taken_ = Take(replicator);
