@@ -133,7 +133,8 @@ void CheckRestart(const ReplicatorDriver& driver) {
   const auto again = kv::Replicator::Open(ReplicatorDriver::WithPeers(), driver.store());
   FUZZ_CHECK(again.ok(), "the store cannot be reopened");
   const kv::State& state = driver.replicator()->state();
-  FUZZ_CHECK((*again)->version_vector() == state.version_vector && (*again)->state().hash == state.hash,
+  FUZZ_CHECK((*again)->view().version_vector() == state.version_vector &&
+                 (*again)->view().state().hash == state.hash,
              "reopening the store changed the state");
 }
 

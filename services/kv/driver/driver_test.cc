@@ -566,7 +566,7 @@ TEST_F(DriverTest, StopAnswersWaitingWritesBeforeReleasingCounters) {
   driver_.reset();
   const absl::StatusOr<std::unique_ptr<Replicator>> next = Replicator::Open(options, &storage_);
   ASSERT_TRUE(next.ok());
-  EXPECT_GE((*next)->state().clock_limit, waiter.stamp());
+  EXPECT_GE((*next)->view().state().clock_limit, waiter.stamp());
 }
 
 TEST_F(DriverTest, MakesACounterReservationDurableBeforeUsingIt) {

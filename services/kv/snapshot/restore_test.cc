@@ -106,7 +106,7 @@ TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
   Commit(&storage, *restoration.Finish());
   const auto replicator = OpenAs("A", storage);
   ASSERT_TRUE(replicator.ok()) << replicator.status();
-  const State& state = (*replicator)->state();
+  const State& state = (*replicator)->view().state();
   EXPECT_EQ(state.incarnation, 0u);
   EXPECT_EQ(state.birth, kA.incarnation);
   EXPECT_EQ(state.version_vector, source.state().version_vector);
@@ -117,7 +117,7 @@ TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
   Output first = (*replicator)->TakeOutput();
   ASSERT_TRUE((*replicator)->Commit(&first.batch, &storage).ok());
   (*replicator)->Begin(10, 0);
-  EXPECT_EQ((*replicator)->me().incarnation_number(), 2u);
+  EXPECT_EQ((*replicator)->view().me().incarnation_number(), 2u);
 }
 
 TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
@@ -129,7 +129,7 @@ TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
   Commit(&storage, *restoration.Finish());
   const auto replicator = OpenAs("D", storage);
   ASSERT_TRUE(replicator.ok()) << replicator.status();
-  EXPECT_EQ((*replicator)->state().birth, 0u);
+  EXPECT_EQ((*replicator)->view().state().birth, 0u);
   EXPECT_EQ(ErrorReason(OpenAs("A", storage).status()), "NODE_ID_MISMATCH");
 }
 
