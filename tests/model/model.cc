@@ -87,6 +87,12 @@ Edit EditOf(const Command& command, const Event& event, const Header& before) {
 
 }  // namespace
 
+const kv::Field* FindField(absl::Span<const kv::Field> fields, absl::string_view name) {
+  const auto at = std::partition_point(fields.begin(), fields.end(),
+                                       [&](const kv::Field& field) { return field.name < name; });
+  return at != fields.end() && at->name == name ? &*at : nullptr;
+}
+
 bool MeetsConditions(const Command& command, const Reading& visible, const Timestamp& version) {
   if (command.if_exists && *command.if_exists != visible.value.has_value()) return false;
   return !command.if_version || (visible.value && *command.if_version == version);
@@ -101,7 +107,7 @@ const char* TypeErrorOf(const Command& command, const Reading& visible) {
   if (visible.value->kind != command.map.kind) return "WRONG_TYPE";
   const std::vector<kv::Field> fields = FieldsIn(visible);
   for (const kv::FieldChange& change : command.map.fields) {
-    const kv::Field* const field = kv::FindField(fields, change.name);
+    const kv::Field* const field = FindField(fields, change.name);
     if (change.delta && field != nullptr && !IsInteger(field->bytes)) return "VALUE_NOT_INTEGER";
   }
   return nullptr;
@@ -112,7 +118,7 @@ bool HasEffect(const Command& command, const Reading& visible) {
   if (visible.value && ChangesExpiry(command, visible.expires_unix_ms)) return true;
   const std::vector<kv::Field> fields = FieldsIn(visible);
   return absl::c_any_of(command.map.fields, [&](const kv::FieldChange& field) {
-    return !field.IsDeletion() || kv::FindField(fields, field.name) != nullptr;
+    return !field.IsDeletion() || FindField(fields, field.name) != nullptr;
   });
 }
 
@@ -452,7 +458,7 @@ KeyState::Ptr KeyState::After(Command command, Event event, EditLog* log) const 
   const std::vector<kv::Field> fields = FieldsIn(visible);
   std::vector<kv::FieldChange>& changes = command.map.fields;
   std::erase_if(changes, [&](const kv::FieldChange& field) {
-    return field.IsDeletion() && kv::FindField(fields, field.name) == nullptr;
+    return field.IsDeletion() && FindField(fields, field.name) == nullptr;
   });
   if (command.verb == Verb::kChangeFields && changes.empty()) command.verb = Verb::kExpire;
   event.was_empty = !Value();

@@ -25,6 +25,9 @@
 
 namespace lamppost::model {
 
+// fields: ascending. Returns null if none has the name.
+const kv::Field* FindField(absl::Span<const kv::Field> fields, absl::string_view name);
+
 // A value of a key or a field, with its expiry. A collection of any kind has the form of a map.
 struct Reading {
   std::optional<kv::Value> value = {};

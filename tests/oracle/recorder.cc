@@ -5,6 +5,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
@@ -278,8 +279,8 @@ std::vector<kv::Operation> Recorder::OperationsOfResolution(size_t node, const T
             stored_key,
             kv::action::ChangeCollection{.is_base = kv::AmendmentsOf(version).cutoff.base == timestamp});
       } else {
-        operations.emplace_back(stored_key,
-                                kv::PutOrDelete(version.value, kv::Expiry::At(version.expires_unix_ms)));
+        operations.emplace_back(
+            stored_key, kv::testing::PutOrDelete(version.value, kv::Expiry::At(version.expires_unix_ms)));
       }
     }
   }

@@ -765,7 +765,7 @@ kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
   }
   if (const auto whole = losers.find(merge.key); whole != losers.end()) {
     const kv::Version& loser = whole->second.front();
-    return {merge.key, kv::PutOrDelete(loser.value, kv::Expiry::At(loser.expires_unix_ms))};
+    return {merge.key, kv::testing::PutOrDelete(loser.value, kv::Expiry::At(loser.expires_unix_ms))};
   }
   kv::MapChange map;
   for (const auto& [stored_key, versions] : losers) {

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/limits.h"
+#include "tests/model/model.h"
 #include "tests/sim/transactions.h"
 
 namespace lamppost::sim {
@@ -174,7 +175,7 @@ void ConditionsHold::CheckElements(const Write& write, const Write::Change& chan
   if (visible.value) present = kv::FieldsOf(visible.value->bytes);
   for (const kv::FieldChange& field : requested.fields) {
     Compared();
-    const bool has_effect = !field.IsDeletion() || kv::FindField(present, field.name) != nullptr;
+    const bool has_effect = !field.IsDeletion() || model::FindField(present, field.name) != nullptr;
     if (has_effect == (write.Find(kv::EncodeElementKey({change.key, requested.kind, field.name})) != nullptr))
       continue;
     Violated(absl::StrCat(ToString(write.timestamp), has_effect ? " omits" : " writes", " the element ",

@@ -2,10 +2,10 @@
 //
 // RawNode drives it in groups:
 //
-//   replicator.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
-//   replicator.Propose(…); replicator.Receive(…); …          // Any number of inputs.
+//   replicator.Begin(now_ms, unix_us);                // Advances time and catch-ups.
+//   replicator.Propose(…); replicator.Receive(…); …   // Any number of inputs.
 //   Output output = replicator.TakeOutput();
-//   pipeline.Commit(&output);                          // After an error, the process has to restart.
+//   pipeline.Commit(&output);                         // After an error, the process has to restart.
 //
 // Every output depends on its batch, so CommitPipeline decides when it may leave the node. After a failed
 // commit or fsync, the replicator must not be used again: the state of the disk is unknown, and only a new

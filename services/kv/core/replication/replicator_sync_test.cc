@@ -166,7 +166,7 @@ class LateMessageTest : public ReplicatorTest {
   void Write(std::optional<Value> value) {
     cluster_.Run(0, [&](Replicator* replicator) {
       Proposal proposal;
-      proposal.operations.push_back({"x", PutOrDelete(std::move(value))});
+      proposal.operations.push_back({"x", testing::PutOrDelete(std::move(value))});
       replicator->Propose(std::move(proposal));
     });
     Settle();

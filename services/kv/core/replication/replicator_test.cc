@@ -664,7 +664,7 @@ class TombstoneRetentionTest : public ReplicatorTest {
     for (const std::optional<Value>& value : {std::optional<Value>(Value{Value::Kind::kText, "1"}), {}}) {
       Proposal proposal;
       proposal.id = ++proposals_;
-      proposal.operations.push_back({key, PutOrDelete(value)});
+      proposal.operations.push_back({key, testing::PutOrDelete(value)});
       cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(proposal); });
     }
   }

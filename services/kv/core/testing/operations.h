@@ -16,6 +16,12 @@ inline action::Put PutText(std::string text, Expiry expiry = {}) {
   return {{Value::Kind::kText, std::move(text)}, expiry};
 }
 
+// Returns a Put of the value, or a Delete if there is none.
+inline Action PutOrDelete(std::optional<Value> value, Expiry expiry = {}) {
+  if (!value) return action::Delete();
+  return action::Put{*std::move(value), expiry};
+}
+
 // Returns the value of a Put, and nothing for other actions.
 inline std::optional<Value> ValuePutBy(const Operation& operation) {
   const auto* put = operation.As<action::Put>();

@@ -52,12 +52,6 @@ std::vector<Field> FieldsOf(absl::string_view map_bytes) {
   return fields;
 }
 
-const Field* FindField(absl::Span<const Field> fields, absl::string_view name) {
-  const auto at = std::partition_point(fields.begin(), fields.end(),
-                                       [&](const Field& field) { return field.name < name; });
-  return at != fields.end() && at->name == name ? &*at : nullptr;
-}
-
 bool IsWellFormed(const Value& value) {
   if (!HasFields(value.kind)) return value.kind == Value::Kind::kData || IsUtf8(value.bytes);
   bool is_valid = true;

@@ -37,8 +37,6 @@ void AppendField(const Field& field, std::string* map_bytes);
 Value MapOf(Value::Kind kind, std::vector<Field> fields);
 // Returns the fields in ascending order. Stops at malformed bytes.
 std::vector<Field> FieldsOf(absl::string_view map_bytes);
-// fields: ascending. Returns null if none has the name.
-const Field* FindField(absl::Span<const Field> fields, absl::string_view name);
 
 // Whether the value can be presented to clients: texts and names are UTF-8, and a map can be decoded.
 bool IsWellFormed(const Value& value);

@@ -18,11 +18,6 @@ void Delta::Add(const Delta& other) {
   if (other.real) real = real.value_or(0) + *other.real;
 }
 
-Action PutOrDelete(std::optional<Value> value, Expiry expiry) {
-  if (!value) return action::Delete();
-  return action::Put{*std::move(value), expiry};
-}
-
 bool Operation::RevealsValue() const {
   const auto* expire = As<action::Expire>();
   return condition.kind == WriteCondition::Kind::kValue || (expire != nullptr && expire->returns_value);

@@ -137,9 +137,6 @@ using Action = std::variant<action::Delete, action::Put, action::Increment, acti
                             action::ChangeCollection, action::IncrementElement, action::Expire, action::Check,
                             action::RemoveExpired, action::StoreMerge>;
 
-// Returns a Put of the value, or a Delete if there is none.
-Action PutOrDelete(std::optional<Value> value, Expiry expiry = {});
-
 struct Operation {
   Operation(std::string key, Action action) : key(std::move(key)), action(std::move(action)) {}
 
