@@ -1,4 +1,4 @@
-// The read-only view of a Replicator, for hosts, reports and the fail-over. Parts and the parts' own headers
+// The read-only view of a Replicator, for hosts, reports and the fail-over. parts.h and the parts' headers
 // have the contracts that are missing here. Not thread-safe; a host uses it between inputs.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
