@@ -1,14 +1,28 @@
 #!/usr/bin/env bash
 # build: build the programs into dist/
 #
-# usage: ./run build [LABEL…]
+# usage: ./run build [--edit FOLDER]… [LABEL…]
 # Installs missing packages. Without labels, it builds lamppost-kv, lamppost-rpc and lamppost; with labels, those
 # Bazel targets, which must be programs.
+# --edit FOLDER compiles each file of the folder's libraries by itself and without optimization, and leaves Bazel
+# running. The first such build compiles these files; after that, an edit compiles only its own file.
 # All verbs keep compiled files in ~/.cache/lamppost/build-cache, and empty it when it exceeds 6 GiB.
 # LAMPPOST_BUILD_CACHE=DIRECTORY moves it to DIRECTORY/build-cache, and LAMPPOST_BUILD_CACHE=off turns it off.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
+
+options=(--config=opt)
+while [ "${1:-}" = --edit ]; do
+  folder=$(realpath --relative-base="$LAMPPOST_TOP" -- "${2:-}" 2>/dev/null) && [ -d "$folder" ] &&
+    [[ $folder != [./]* ]] || die "--edit needs a folder of the project, such as services/kv/core/store"
+  # A subfolder may be part of the library above it.
+  while [ -z "$(find "$folder" -name BUILD.bazel)" ] && [[ $folder == */* ]]; do folder=${folder%/*}; done
+  mapfile -t -O ${#options[@]} options < <(find "$folder" -name BUILD.bazel -printf '--define=edit.%h=true\n' | sort)
+  options+=("--per_file_copt=$folder/@-O0,-U_FORTIFY_SOURCE")
+  keep_bazel_server
+  shift 2
+done
 
 case ${1:-} in
   -*)
@@ -19,8 +33,9 @@ esac
 
 need_build_tools
 say "building $*"
-run_bazel build --config=opt "$@"
-bin=$(bazel_bin)
+run_bazel build "${options[@]}" "$@"
+# With other options, Bazel would forget its analysis.
+bin=$(run_bazel info "${options[@]}" bazel-bin 2>/dev/null)
 mkdir -p dist
 for label in "$@"; do
   path=${label#//}

@@ -2,7 +2,6 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <cstdlib>
 #include <filesystem>
 #include <set>
 #include <system_error>
@@ -550,31 +549,6 @@ absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& setti
                                  "block that port for clients and add --insecure"));
 }
 
-// An unknown variable causes only a warning. But a node that ignores its former witness may serve beside the
-// primary.
-absl::Status CheckFormerOptions(int argc, const char* const* argv) {
-  struct Former {
-    const char* option;
-    const char* variable;
-    const char* advice;
-  };
-  static constexpr Former kFormer[] = {
-      {"--redis-witness", "LAMPPOST_KV_REDIS_WITNESS", "use --witness or LAMPPOST_KV_WITNESS"},
-      {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT",
-       "use --failover-timeout or LAMPPOST_KV_FAILOVER_TIMEOUT"},
-      {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "use --failover-wait or LAMPPOST_KV_FAILOVER_WAIT"},
-      {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "nodes with a Redis port are now always a pair; remove it"},
-  };
-  for (const auto& [option, variable, advice] : kFormer) {
-    const bool has_option = std::any_of(argv, argv + argc, [name = option](absl::string_view word) {
-      return word.substr(0, word.find('=')) == name;
-    });
-    if (has_option || std::getenv(variable) != nullptr)
-      return UsageError(absl::StrCat(has_option ? option : variable, " no longer exists: ", advice));
-  }
-  return absl::OkStatus();
-}
-
 absl::StatusOr<Settings> Check(Flags flags) {
   Settings settings;
   security::TlsFiles& files = flags.server.tls;
@@ -682,9 +656,6 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server);
   // Like --version, it does without the required options. After an error, CLI11 may have set no variable.
   if (app.count("--list-redis-commands") > 0) return ExitNow{0, redis::CommandNames()};
-  const bool is_help = exit_now && exit_now->code == 0;
-  if (const absl::Status former = CheckFormerOptions(argc, argv); !former.ok() && !is_help)
-    return WrongUsage(kProgram, former);
   if (exit_now) return *std::move(exit_now);
   absl::StatusOr<Settings> settings = Check(flags);
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());

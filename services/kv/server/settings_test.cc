@@ -184,21 +184,6 @@ TEST(Shape, IsAPairWithItsOptionAWitnessOrARedisPort) {
   EXPECT_NE(error.find("require --pair"), std::string::npos) << error;
 }
 
-TEST(Shape, AFormerOptionOrItsVariableStopsTheStart) {
-  for (const auto& [option, variable, replacement] :
-       {std::tuple("--redis-witness", "LAMPPOST_KV_REDIS_WITNESS", "LAMPPOST_KV_WITNESS"),
-        {"--redis-timeout", "LAMPPOST_KV_REDIS_TIMEOUT", "LAMPPOST_KV_FAILOVER_TIMEOUT"},
-        {"--redis-wait", "LAMPPOST_KV_REDIS_WAIT", "LAMPPOST_KV_FAILOVER_WAIT"},
-        {"--redis-mode", "LAMPPOST_KV_REDIS_MODE", "always a pair"}}) {
-    EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", option, "x"}).find(replacement), std::string::npos);
-    setenv(variable, "x", /*replace=*/1);
-    const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--pair"});
-    unsetenv(variable);
-    EXPECT_NE(error.find(variable), std::string::npos) << error;
-    EXPECT_NE(error.find(replacement), std::string::npos) << error;
-  }
-}
-
 TEST(RedisPort, TakesATimeoutWithinItsBounds) {
   const auto with = [](const char* timeout) -> std::vector<const char*> {
     return {"--id", "A", "--port", "1", "--redis-port", "2", "--failover-timeout", timeout};

@@ -60,7 +60,7 @@ run_bazel() {
   local command=$1
   shift
   case $command in
-    build | test | run | aquery) set -- "${_bazel_quiet[@]}" "${_bazel_options[@]}" "$@" ;;
+    build | test | run | aquery | info) set -- "${_bazel_quiet[@]}" "${_bazel_options[@]}" "$@" ;;
     query) set -- --noshow_progress "$@" ;;
   esac
   if [ "$command" = test ] && [ -n "${LAMPPOST_PROGRAMS:-}" ]; then
