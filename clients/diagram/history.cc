@@ -306,14 +306,6 @@ std::optional<size_t> History::LaneOf(const std::string& node) const {
   return static_cast<size_t>(lane - lanes.begin());
 }
 
-Relation RelationOf(const History& history, size_t point, size_t other) {
-  if (point == other) return Relation::kSelf;
-  const Point& a = history.points[point];
-  const Point& b = history.points[other];
-  if (a.seen[b.lane] > b.place) return Relation::kPast;
-  return b.seen[a.lane] > a.place ? Relation::kFuture : Relation::kConcurrent;
-}
-
 absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::string>& nodes) {
   for (const Event& event : events) {
     if (absl::Status status = Check(event); !status.ok()) return status;

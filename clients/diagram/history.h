@@ -70,12 +70,6 @@ struct History {
   std::optional<size_t> LaneOf(const std::string& node) const;
 };
 
-enum class Relation { kSelf, kPast, kFuture, kConcurrent };
-
-// Returns whether `other` is in the past or the future of `point`, or concurrent. Both are indices into
-// History::points.
-Relation RelationOf(const History& history, size_t point, size_t other);
-
 // Events of one node must be in order; those of different nodes may be interleaved in any way. A mark belongs
 // to the last event of its node if the counters are equal. Otherwise that event is missing, and the mark
 // replaces it. `nodes` get a lane even if they have no events.

@@ -181,11 +181,6 @@ std::vector<std::string> SetAsideStores(const std::string& directory) {
   return paths;
 }
 
-bool IsSetAsideStore(const std::string& path) {
-  std::error_code error;
-  return absl::StartsWith(fs::canonical(path, error).filename().string(), kSetAsidePrefix);
-}
-
 absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end) {
   if (std::error_code error; fs::exists(fs::path(directory) / kUnfinishedFolder, error))
     return SetStoreAside(directory);

@@ -33,8 +33,6 @@ absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end = Log
 absl::Status SetStoreAside(const std::string& directory);
 // Returns the sorted paths of the folders that SetStoreAside has created.
 std::vector<std::string> SetAsideStores(const std::string& directory);
-// Whether the path names such a folder.
-bool IsSetAsideStore(const std::string& path);
 
 // Runs one of the functions above with the directory's lock. FAILED_PRECONDITION (DATA_DIR_IN_USE).
 absl::Status WithLock(const std::string& directory,

@@ -94,6 +94,7 @@ class RedisSessions {
     node_.driver()->Post([](kv::RawNode*) {});
     groups_.AwaitArrival();
     for (const bool is_long : {false, true}) HoldPool(is_long).AwaitArrival();
+    RunUntil([&] { return node_.IsPrimary(); });
   }
 
   ~RedisSessions() {
@@ -160,8 +161,9 @@ class RedisSessions {
       FUZZ_CHECK(node_.hub()->executor.finished_bytes(runner) == 0,
                  "the memory of an ended batch still counts");
     const redis::Subscriptions& subscriptions = node_.hub()->environment.subscriptions;
-    FUZZ_CHECK(!subscriptions.HasSubscribers() && subscriptions.pattern_bytes() == 0,
-               "a subscription outlives its session");
+    for (const redis::Topic topic : {redis::Topic::kChannel, redis::Topic::kPattern, redis::Topic::kShard})
+      FUZZ_CHECK(subscriptions.CountNames(topic) == 0, "a subscription outlives its session");
+    FUZZ_CHECK(subscriptions.pattern_bytes() == 0, "the patterns of an ended session still count");
   }
 
  private:

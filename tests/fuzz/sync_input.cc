@@ -26,6 +26,13 @@ std::string WithChecksum(absl::string_view fields, kv::SyncDirection direction) 
   return absl::StrCat(fields, last.SerializeAsString());
 }
 
+absl::StatusOr<kv::SyncAnswer> DecodeAnswer(absl::string_view bytes) {
+  absl::StatusOr<std::optional<kv::SyncAnswer>> answer = kv::DecodeAnswerOrReceipt(bytes);
+  if (!answer.ok()) return answer.status();
+  if (!*answer) return absl::InvalidArgumentError("a receipt");
+  return **std::move(answer);
+}
+
 }  // namespace
 
 absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields) {
@@ -33,7 +40,7 @@ absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields) {
 }
 
 absl::StatusOr<kv::SyncAnswer> AnswerFrom(absl::string_view fields) {
-  return kv::DecodeAnswer(WithChecksum<kv::v1::SyncResponse>(fields, kv::SyncDirection::kResponse));
+  return DecodeAnswer(WithChecksum<kv::v1::SyncResponse>(fields, kv::SyncDirection::kResponse));
 }
 
 absl::StatusOr<kv::SyncMessage> SendAndDecode(const kv::SyncMessage& sent) {
@@ -41,7 +48,7 @@ absl::StatusOr<kv::SyncMessage> SendAndDecode(const kv::SyncMessage& sent) {
 }
 
 absl::StatusOr<kv::SyncAnswer> SendAndDecode(const kv::SyncAnswer& sent) {
-  return kv::DecodeAnswer(kv::EncodeAnswer(sent));
+  return DecodeAnswer(kv::EncodeAnswer(sent));
 }
 
 std::string EncodeMessage(const kv::SyncMessage& message) {

@@ -204,8 +204,8 @@ bool Network::Recode(Packet* packet, Rate rate) {
   if (auto* answer = std::get_if<kv::SyncAnswer>(&packet->body)) {
     wire.push_back(kv::EncodeAnswer(*answer));
     if (rate == Rate::kFlip) FlipABit(&random_, &wire);
-    const absl::StatusOr<kv::SyncAnswer> decoded = kv::DecodeAnswer(wire.front());
-    if (decoded.ok()) *answer = *decoded;
+    const absl::StatusOr<std::optional<kv::SyncAnswer>> decoded = kv::DecodeAnswerOrReceipt(wire.front());
+    if (decoded.ok()) *answer = decoded->value();
     return decoded.ok();
   }
   const kv::SyncMessage& message = std::get<kv::SyncMessage>(packet->body);

@@ -37,6 +37,7 @@ class ThreadsTest : public ::testing::Test {
     for (TestNode& node : nodes_) node.driver()->Stop();
   }
 
+  // The first node becomes the primary. The second one waits for it.
   TestNode* StartNode(const std::string& id, std::vector<std::string> peers = {}) {
     const std::string directory = ::testing::TempDir() + "/threads_" + id;
     std::filesystem::remove_all(directory);
@@ -51,8 +52,11 @@ class ThreadsTest : public ::testing::Test {
     settings.replicator.durability = stores_.size() % 2 == 0 ? Durability::kSync : Durability::kInterval;
     settings.replicator.fsync_interval_ms = 5;
     settings.driver.group_inputs_max = 7;  // A batch spans several groups.
+    const bool is_first = nodes_.empty();
+    settings.failover.wait_ms = is_first ? 0 : UINT64_MAX;
     TestNode* const node = &nodes_.emplace_back(settings, stores_.back().get());
-    RunUntil([&] { return node->driver()->readiness() == Readiness::kReady; });
+    RunUntil(
+        [&] { return node->driver()->readiness() == Readiness::kReady && node->IsPrimary() == is_first; });
     return node;
   }
 
@@ -152,14 +156,13 @@ TEST_F(ThreadsTest, APeerCatchesUpWhileClientsWrite) {
   TestNode* const a = StartNode("A", {"b"});
   TestNode* const b = StartNode("B", {"a"});
   TestClient at_a(a);
-  TestClient at_b(b);
   for (int round = 0; round < 2 * kRounds; ++round) {
     if (round == kRounds) TestNode::Link(a, b);
     // A node rejects commands for a moment when it meets its peer.
     RunUntil([&] { return Call(&at_a, absl::StrCat("SET k", round, " v\nDBSIZE\n")) == Integer(round + 1); });
   }
   EXPECT_EQ(Call(&at_a, "WAIT 1 0\n"), Integer(1));
-  RunUntil([&] { return Call(&at_b, "DBSIZE\n") == Integer(2 * kRounds); });
+  RunUntil([&] { return b->driver()->route().status()->in_sync.size() == 2; });
 }
 
 // Fails if the sanitizer does not watch the code of the port, or lets a test pass after a report.

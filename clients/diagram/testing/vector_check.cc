@@ -121,6 +121,14 @@ void Checker::CheckAgainst(size_t point, const std::vector<size_t>& lane) {
 
 }  // namespace
 
+Relation RelationOf(const History& history, size_t point, size_t other) {
+  if (point == other) return Relation::kSelf;
+  const Point& a = history.points[point];
+  const Point& b = history.points[other];
+  if (a.seen[b.lane] > b.place) return Relation::kPast;
+  return b.seen[a.lane] > a.place ? Relation::kFuture : Relation::kConcurrent;
+}
+
 std::vector<std::string> CheckVectors(const History& history) {
   return Checker(history).Check();
 }

@@ -535,7 +535,7 @@ void Driver::ProposeFirst(QueuedWrite write) {
 
 // RocksDB reports no progress within one write. KeepAlive uses no state that this write changes.
 absl::Status Driver::Commit(const Output& output) {
-  if (options_.has_redis_port || has_failover()) route_.AddCommit(*node_);
+  if (has_failover()) route_.AddCommit(*node_);
   read_clock_.StayBefore(output.next_expiry_unix_ms);
   for (OutgoingMessage& outgoing : node_->TakeEarlySyncs())
     outbox_->Send(outgoing.peer, std::move(outgoing.message));
@@ -611,8 +611,8 @@ absl::Status Driver::Advance() {
 // Publishes the route before the data. A watch reads them in the opposite order, so it notices that the
 // primary was deposed before it can show that primary's later data.
 void Driver::PublishRoute() {
-  route_.Publish(*node_);
   if (!has_failover()) return;
+  route_.Publish(*node_);
   data_.Confirm(node_->failover()->confirmed_counter());
   data_.Publish(node_->pipeline().fsynced());
 }

@@ -36,14 +36,13 @@ bool PublishedRoute::Serves(uint64_t now_ms) const {
 }
 
 void PublishedRoute::AddCommit(const RawNode& node) {
-  const Route of_cluster;
-  AddCommit(node.StagedCommit(), node.failover() == nullptr ? of_cluster : node.failover()->route());
+  AddCommit(node.StagedCommit(), node.failover()->route());
 }
 
 void PublishedRoute::Publish(const RawNode& node) {
-  const Failover* const failover = node.failover();
-  const Clearance clearance = failover == nullptr ? Clearance() : failover->clearance();
-  if (failover != nullptr) Publish(failover->route(), clearance.lease_ends_ms, failover->status());
+  const Failover& failover = *node.failover();
+  const Clearance clearance = failover.clearance();
+  Publish(failover.route(), clearance.lease_ends_ms, failover.status());
   Confirm(node.pipeline().fsynced(), clearance);
 }
 

@@ -1,5 +1,5 @@
 // The decisions of Failover as of the latest commit, for the threads that serve clients. Without a Failover,
-// the node executes all commands, and its output waits only for its own disk.
+// nothing is published, and the node executes all calls.
 //
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_PUBLISHED_ROUTE_H_
@@ -46,6 +46,7 @@ class PublishedRoute {
   bool Serves(uint64_t now_ms) const;
 
   // For the node's host: the first between RawNode::Stage and Commit, the second after a group or an fsync.
+  // REQUIRES: the node has a Failover.
   void AddCommit(const RawNode& node);
   void Publish(const RawNode& node);
   // The parts of these.

@@ -608,7 +608,7 @@ void Node::CreateRedisServer() {
   options.command_timeout_ms = settings_.redis_command_timeout_ms;
   options.socket_threads = settings_.redis_threads;
   options.read_threads = 2 * settings_.redis_threads;
-  options.failover_timeout_ms = settings_.failover.value_or(FailoverOptions()).timeout_ms;
+  options.failover_timeout_ms = settings_.failover->timeout_ms;
   options.clients_max = settings_.memory_bytes_max /
                         (tls_ == nullptr ? redis::kIdleClientBytesMax : redis::kIdleTlsClientBytesMax);
   // The store, the other port and everything else have an eighth each.

@@ -186,11 +186,6 @@ bool HealthService::IsServing() const {
   return StateOf("") == grpc::health::v1::HealthCheckResponse::SERVING;
 }
 
-size_t HealthService::watchers() const {
-  absl::MutexLock lock(&mu_);
-  return watchers_.size();
-}
-
 grpc::ServerUnaryReactor* HealthService::Check(grpc::CallbackServerContext* context,
                                                const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
   const absl::StatusOr<std::string> name = ReadName(*in);

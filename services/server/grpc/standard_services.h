@@ -44,8 +44,6 @@ class HealthService final
 
   // Whether the server as a whole accepts calls.
   bool IsServing() const;
-  // The number of Watch calls.
-  size_t watchers() const;
 
   // As specified by gRPC: for an unknown service, Check returns NOT_FOUND, and Watch returns SERVICE_UNKNOWN
   // and continues. A slow watcher can miss intermediate states, but never the last one. Beyond the limit of

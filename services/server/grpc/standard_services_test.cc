@@ -68,9 +68,14 @@ class HealthServiceTest : public ::testing::Test {
     std::unique_ptr<grpc::ClientReader<HealthCheckResponse>> reader;
   };
 
-  bool WaitForWatchers(size_t count) {
+  // Waits until the connection has room for a further Watch call.
+  bool WaitForRoom() {
     for (int i = 0; i < 2000; ++i) {
-      if (health_.watchers() == count) return true;
+      Watch watch(stub_.get(), "s");
+      const bool is_admitted = watch.Next() != HealthCheckResponse::UNKNOWN;
+      watch.context.TryCancel();
+      watch.Finish().IgnoreError();
+      if (is_admitted) return true;
       std::this_thread::sleep_for(std::chrono::milliseconds(5));
     }
     return false;
@@ -153,9 +158,7 @@ TEST_F(HealthServiceTest, LimitsTheWatchersOfAConnection) {
 
   watches.front()->context.TryCancel();
   EXPECT_EQ(watches.front()->Finish().code(), absl::StatusCode::kCancelled);
-  ASSERT_TRUE(WaitForWatchers(StreamSlots::kOfConnectionMax - 1));
-  Watch next(stub_.get(), "s");
-  EXPECT_EQ(next.Next(), HealthCheckResponse::SERVICE_UNKNOWN);
+  EXPECT_TRUE(WaitForRoom());
 }
 
 TEST_F(HealthServiceTest, EachConnectionOfOneHostCanWatch) {
@@ -182,10 +185,10 @@ TEST_F(HealthServiceTest, AllowsConcurrentStateChangesAndWatches) {
     watch.context.TryCancel();
     (void)watch.Finish();
   }
+  EXPECT_TRUE(WaitForRoom());
   health_.Shutdown();
   stop = true;
   setter.join();
-  ASSERT_TRUE(WaitForWatchers(0));
 }
 
 }  // namespace

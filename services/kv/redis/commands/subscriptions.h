@@ -64,7 +64,6 @@ class Subscriptions {
   void Subscribe(ClientId client, Topic topic, const std::string& name, size_t* work);
   // REQUIRES: the client has subscribed to it.
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
-  bool HasSubscribers() const { return !names_[0].empty() || !names_[1].empty() || !names_[2].empty(); }
   bool WantsKeyEvents() const { return names_for_key_events_ > 0; }
   // The next four are thread-safe. VisitNames ends when `visit` returns false. It holds no lock during a
   // visit, and may miss names that come or go meanwhile. CountReceivers returns how many messages Publish

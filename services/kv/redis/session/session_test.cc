@@ -57,10 +57,6 @@ class MaybeColdStorage : public MemoryStorage {
 // The parameter says whether reads need the disk. No client may notice that.
 class SessionTest : public ::testing::TestWithParam<bool> {
  protected:
-  SessionTest() {
-    RunUntil([&] { return node_.driver()->state() == NodeState::kServing; });
-  }
-
   static TestNode::Settings Settings() {
     TestNode::Settings settings;
     settings.replicator.node_id = "A";
@@ -72,6 +68,11 @@ class SessionTest : public ::testing::TestWithParam<bool> {
     const absl::Time deadline = absl::Now() + absl::Seconds(20);
     while (!holds() && absl::Now() < deadline) node_.Turn(absl::Milliseconds(1));
     EXPECT_TRUE(holds());
+  }
+
+  TestNode* ServingNode() {
+    RunUntil([&] { return node_.IsPrimary() && node_.driver()->state() == NodeState::kServing; });
+    return &node_;
   }
 
   // Waits for this many replies. Returns all replies, with a space in place of each line end.
@@ -93,7 +94,7 @@ class SessionTest : public ::testing::TestWithParam<bool> {
 
   MaybeColdStorage storage_{GetParam()};
   TestNode node_{Settings(), &storage_};
-  TestClient client_{&node_};
+  TestClient client_{ServingNode()};
   TestClient other_{&node_};
 };
 

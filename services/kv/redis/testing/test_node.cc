@@ -59,7 +59,7 @@ bool SkipValue(absl::string_view* bytes) {
 }
 
 TestNode::TestNode(Settings settings, Storage* storage)
-    : node_(RawNode::Open(settings.replicator, storage).value()),
+    : node_(RawNode::Open(settings.replicator, storage, settings.failover).value()),
       driver_(DriverOptionsOf(settings, &hub_), node_.get(), storage, this),
       hub_(PortOptionsOf(settings, &driver_, storage),
            [this](uint64_t /*delay_ms*/, std::function<void()> work) { Post(std::move(work)); }) {
@@ -80,17 +80,22 @@ void TestNode::Link(TestNode* a, TestNode* b) {
 
 void TestNode::Send(PeerIndex peer, SyncMessage message) {
   message.reached_at = node_->replicator().options().peer_addresses[peer];
-  peer_->Post([message = std::move(message)](RawNode* node) {
+  peer_.load()->Post([message = std::move(message)](RawNode* node) {
     Follow(node, message.clock);
     node->Receive(/*link=*/1, message);
   });
 }
 
 void TestNode::SendAnswer(const OutgoingAnswer& outgoing) {
-  peer_->Post([answer = outgoing.answer](RawNode* node) {
+  peer_.load()->Post([answer = outgoing.answer](RawNode* node) {
     Follow(node, answer.clock);
     node->ReceiveAnswer(/*peer=*/0, answer);
   });
+}
+
+void TestNode::SendHeartbeat(PeerIndex /*peer*/, Heartbeat heartbeat) {
+  if (Driver* const peer = peer_)
+    peer->PostToFailover([heartbeat](RawNode* node) { node->ReceiveHeartbeat(heartbeat); }).IgnoreError();
 }
 
 void TestNode::Post(std::function<void()> work) {
@@ -118,7 +123,7 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
   explicit Connection(TestNode* node)
       : node_(node),
         session_(std::make_shared<Session>(node->hub(), this, SocketInfo{"ipv4:127.0.0.1:1"},
-                                           security::Chain(), /*route_version=*/0)) {
+                                           security::Chain(), node->driver()->route().version())) {
     ++node_->sessions_;
   }
   ~Connection() override { --node_->sessions_; }

@@ -1,10 +1,11 @@
-// For tests: a replicator, its driver and its Redis port with their real threads, but without sockets or
-// gRPC.
+// For tests: a node of a pair, its driver and its Redis port with their real threads, but without sockets or
+// gRPC. A node without a peer soon becomes the primary.
 //
 // The calling thread takes the place of the server's thread. Only the shortest timers fire, at the next Turn.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_TESTING_TEST_NODE_H_
 #define LAMPPOST_SERVICES_KV_REDIS_TESTING_TEST_NODE_H_
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -32,6 +33,7 @@ class TestNode : private Outbox {
  public:
   struct Settings {
     ReplicatorOptions replicator;
+    FailoverOptions failover = {.timeout_ms = FailoverOptions::kTimeoutMaxMs};  // A test may hold the driver.
     DriverOptions driver;
     Options port;                       // The node sets its driver and its store.
     std::function<void()> after_group;  // Runs on the driver's thread. May be empty.
@@ -44,6 +46,7 @@ class TestNode : private Outbox {
 
   Driver* driver() { return &driver_; }
   Hub* hub() { return &hub_; }
+  bool IsPrimary() const { return driver_.route().status() && driver_.route().executing_version(); }
 
   // Links two nodes, each of which is the only peer of the other. Stop both drivers before a node is
   // destroyed.
@@ -60,19 +63,20 @@ class TestNode : private Outbox {
 
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
+  void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
   void Poll(uint64_t) override {}
   void Post(std::function<void()> work);
 
   absl::Mutex mutex_;
   std::vector<std::function<void()>> work_ ABSL_GUARDED_BY(mutex_);
   int sessions_ = 0;
-  Driver* peer_ = nullptr;  // Driver's thread only.
+  std::atomic<Driver*> peer_ = nullptr;
   const std::unique_ptr<RawNode> node_;
   Driver driver_;
   Hub hub_;
 };
 
-// A client of a TestNode. Its destructor resets the connection.
+// A client of a TestNode. Its destructor resets the connection. REQUIRES: the node is the primary.
 class TestClient {
  public:
   explicit TestClient(TestNode* node);

@@ -517,13 +517,6 @@ absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_vie
   return answer;
 }
 
-absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
-  absl::StatusOr<std::optional<SyncAnswer>> answer = DecodeAnswerOrReceipt(bytes);
-  if (!answer.ok()) return answer.status();
-  if (!*answer) return Invalid("a receipt has come instead of an answer");
-  return **std::move(answer);
-}
-
 std::string EncodeReceipt(const Timestamp& clock) {
   v1::SyncResponse message;
   ToProto(clock, message.mutable_clock());

@@ -42,9 +42,8 @@ std::string EncodeReceipt(const Timestamp& clock);
 // malformed.
 absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::string_view bytes);
 absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes);  // Rejects a frame.
-absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(
-    absl::string_view bytes);                                      // Unset: a receipt.
-absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes);  // Rejects a receipt.
+// The result is unset for a receipt.
+absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_view bytes);
 // Appends the entries in a result of EncodeEntries, which has no checksum. MESSAGE_INVALID as above.
 absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries);
 

@@ -106,6 +106,11 @@ std::string WithCorrectChecksum(Message message, SyncDirection direction) {
 absl::StatusOr<SyncMessage> Decoded(const v1::SyncRequest& wire) {
   return DecodeSync(WithCorrectChecksum(wire, SyncDirection::kRequest));
 }
+absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
+  const absl::StatusOr<std::optional<SyncAnswer>> answer = DecodeAnswerOrReceipt(bytes);
+  if (!answer.ok()) return answer.status();
+  return answer->value();
+}
 absl::StatusOr<SyncAnswer> Decoded(const v1::SyncResponse& wire) {
   return DecodeAnswer(WithCorrectChecksum(wire, SyncDirection::kResponse));
 }
