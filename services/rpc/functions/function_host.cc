@@ -123,13 +123,13 @@ class FunctionHost::Impl {
     pool_ = std::make_shared<BuiltInPool>(kBuiltInThreads);
     if (absl::Status status = MakeBuiltIns(); !status.ok()) return status;
     if (options_.functions_directory.empty()) {
-      registry_ = MakeRegistry({});
+      SetRegistry(MakeRegistry({}));
       return absl::OkStatus();
     }
     const std::string path = AbsolutePath(options_.functions_directory);
     directory_.emplace(path, AbsolutePath(options_.work_directory), programs_);
-    registry_ = MakeRegistry(directory_->Load());
-    LogRegistry(*registry_);
+    SetRegistry(MakeRegistry(directory_->Load()));
+    LogRegistry(*registry());
     return Watch(path);
   }
 
@@ -153,6 +153,11 @@ class FunctionHost::Impl {
  private:
   static absl::Status HostFailed(const absl::Status& status) {
     return MakeError(absl::StatusCode::kInternal, reasons::kFunctionHostFailed, status.message());
+  }
+
+  void SetRegistry(std::shared_ptr<const Registry> registry) {
+    absl::MutexLock lock(&mu_);
+    registry_ = std::move(registry);
   }
 
   void ReportLauncherGone() const {
@@ -189,10 +194,7 @@ class FunctionHost::Impl {
     std::shared_ptr<const Registry> now = MakeRegistry(directory_->Load());
     if (now->functions() == before->functions() && SameProblems(*now, *before)) return;
     LogRegistry(*now);
-    {
-      absl::MutexLock lock(&mu_);
-      registry_ = now;
-    }
+    SetRegistry(now);
     if (on_change_) on_change_(std::move(now));
   }
 

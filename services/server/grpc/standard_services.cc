@@ -66,13 +66,16 @@ class HealthService::Watcher final : public grpc::ServerWriteReactor<grpc::ByteB
 
   const std::string& name() const { return name_; }
 
-  void Show(State state) ABSL_EXCLUSIVE_LOCKS_REQUIRED(service_->mu_) {
+  // The service calls Show and EndWith with its mutex. The compiler cannot know that service_ is that caller.
+  void Show(State state) {
+    service_->mu_.AssertHeld();
     wanted_ = state;
     Continue();
   }
 
   // Ends the call once the wanted state has been sent.
-  void EndWith(grpc::Status status) ABSL_EXCLUSIVE_LOCKS_REQUIRED(service_->mu_) {
+  void EndWith(grpc::Status status) {
+    service_->mu_.AssertHeld();
     if (!end_) end_ = std::move(status);
     Continue();
   }

@@ -100,7 +100,8 @@ std::vector<SessionGate::Ended> SessionGate::TakeEnded(const PublishedVersionVec
   const absl::Time now = absl::Now();
   std::vector<Ended> ended;
   absl::MutexLock lock(&mutex_);
-  const auto outcome = [&](const Waiter& waiter) -> std::optional<absl::Status> {
+  const auto outcome = [&](const Waiter& waiter)
+                           ABSL_SHARED_LOCKS_REQUIRED(mutex_) -> std::optional<absl::Status> {
     if (MayServe(*view.committed, waiter.session)) return absl::OkStatus();
     if (waiter.is_cancelled && waiter.is_cancelled()) return absl::CancelledError("the caller has gone");
     if (draining_) return ShuttingDown();
