@@ -18,11 +18,12 @@ def python_test(name, tags, cases = None, data = [], grpcio = False, timeout = "
       timeout: as for sh_test.
     """
     cases = cases or name
+    client = ["//clients/python:sources"] if grpcio else []
     sh_test(
         name = name,
         timeout = timeout,
         srcs = ["//tests/support:" + ("history_test.sh" if grpcio else "run_test.sh")],
         args = [native.package_name().replace("/", ".") + "." + cases] + ["$(location %s)" % p for p in _PROGRAMS],
-        data = [cases.split(".")[0] + ".py"] + data + PYTHON_TEST_DATA + (["//clients/python:sources"] if grpcio else []),
+        data = [cases.split(".")[0] + ".py"] + data + PYTHON_TEST_DATA + client,
         tags = tags + ["integration"],
     )

@@ -95,7 +95,8 @@ void TestNode::SendAnswer(const OutgoingAnswer& outgoing) {
 
 void TestNode::SendHeartbeat(PeerIndex /*peer*/, Heartbeat heartbeat) {
   if (Driver* const peer = peer_)
-    peer->PostToFailover([heartbeat](RawNode* node) { node->Receive(heartbeat); }).IgnoreError();
+    peer->PostToFailover([heartbeat](RawNode* node) { node->failover_inputs()->Receive(heartbeat); })
+        .IgnoreError();
 }
 
 void TestNode::Post(std::function<void()> work) {
