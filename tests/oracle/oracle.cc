@@ -395,11 +395,16 @@ bool Oracle::Trial::HasEqualRival(const Case& accused) const {
   });
 }
 
-// A client has removed the place at a node that had received a later write of the key, but not this one yet.
+// A client has removed the place while its node or its session had a later write of the key, but not this one
+// yet. A session names only the writes that have arrived at its nodes, so it may lack a part of their past.
 bool Oracle::Trial::IsRemovedInTransit(const Case& accused) const {
   return absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
-    return write->id > accused.write.id && Knew(*write, accused.write) &&
-           !write->received.Covers(accused.write.timestamp) && Removes(*write, accused.change.place);
+    const auto links_both = [&](const RecordedWrite* between) {
+      return write->session.Covers(between->timestamp) && Knew(*between, accused.write);
+    };
+    return write->id > accused.write.id && Removes(*write, accused.change.place) &&
+           !write->received.Covers(accused.write.timestamp) &&
+           (Knew(*write, accused.write) || absl::c_any_of(WritesOfKey(accused), links_both));
   });
 }
 

@@ -58,6 +58,20 @@ TEST_F(OracleTest, CountsARemovalOnlyIfItsNodeShowedTheValue) {
   EXPECT_EQ(Losses(), 1);
 }
 
+TEST_F(OracleTest, ExemptsARemovalWhoseSessionHasALaterWriteOfTheKey) {
+  const auto delete_with_session = [this](const Timestamp& timestamp, const kv::VersionVector& session) {
+    oracle_.Add(
+        {.timestamp = timestamp, .key = "k", .clears_key = true, .session = session, .past = session});
+  };
+  Put(At(1, "A"), "first");
+  Add({.timestamp = At(2, "B"), .sets_expiry = true});
+  delete_with_session(At(3, "D"), {{{"B", 1}, 2}});
+  EXPECT_EQ(Losses(), 1) << "B's write is concurrent, and so is the removal";
+  Add({.timestamp = At(2, "C"), .sets_expiry = true, .past = knows_first_});
+  delete_with_session(At(4, "D"), {{{"C", 1}, 2}});
+  EXPECT_EQ(Losses(), 0);
+}
+
 TEST_F(OracleTest, AnEarlyExpiryExcusesOnlyAValueThatHadExpiredAtItsNode) {
   Put(At(1, "A"), "first", /*expires_unix_ms=*/100);
   Add({.timestamp = At(2, "B"), .sets_expiry = true, .unix_ms = 50, .shown = {first_}, .past = knows_first_});
