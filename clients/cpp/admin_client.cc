@@ -33,9 +33,6 @@ absl::Status Check(const v1::RemoveMemberRequest& request) {
 absl::Status Check(const v1::HandOverRequest& request) {
   return CheckText("the node id", request.node_id(), reasons::kNodeIdInvalid);
 }
-absl::Status Check(const v1::RescueRequest& request) {
-  return CheckText("the node id", request.store().node_id(), reasons::kNodeIdInvalid);
-}
 absl::Status Check(const v1::ListConflictsRequest& request) {
   absl::Status status = CheckKey(request.key());
   if (status.ok()) status = CheckText("the prefix", request.prefix(), reasons::kConflictScopeInvalid);
@@ -137,10 +134,6 @@ Result<v1::HandOverResponse> AdminClient::ForceHandOver(absl::string_view node_i
   request.set_node_id(std::string(node_id));
   request.set_force(true);
   return Run("HandOver", CallKind::kRepeatableWrite, &AdminStub::HandOver, std::move(request), call);
-}
-
-Result<v1::RescueResponse> AdminClient::Rescue(v1::RescueRequest request, const CallOptions& call) {
-  return Run("Rescue", CallKind::kRepeatableWrite, &AdminStub::Rescue, std::move(request), call);
 }
 
 Result<v1::ListConflictsResponse> AdminClient::ListConflicts(v1::ListConflictsRequest request,

@@ -50,8 +50,6 @@ class AdminClient {
   // Lets a node with a witness serve without its lost peer; see HandOverRequest.force. Use a client with that
   // single node.
   Result<v1::HandOverResponse> ForceHandOver(absl::string_view node_id, const CallOptions& call = {});
-  // Sends one part of a rescue. All parts must go to the same node, so use a client with that single node.
-  Result<v1::RescueResponse> Rescue(v1::RescueRequest request, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock.
   Result<v1::ListConflictsResponse> ListConflicts(v1::ListConflictsRequest request,
                                                   const CallOptions& call = {});

@@ -141,6 +141,7 @@ inline constexpr char kPortNotPermitted[] = "PORT_NOT_PERMITTED";
 inline constexpr char kPrimaryLost[] = "PRIMARY_LOST";
 inline constexpr char kProgramHostFailed[] = "PROGRAM_HOST_FAILED";
 inline constexpr char kProgressIntervalInvalid[] = "PROGRESS_INTERVAL_INVALID";
+inline constexpr char kProtocolMismatch[] = "PROTOCOL_MISMATCH";
 inline constexpr char kFilling[] = "FILLING";
 inline constexpr char kReplicasPending[] = "REPLICAS_PENDING";
 inline constexpr char kReplicasTooMany[] = "REPLICAS_TOO_MANY";

@@ -11,7 +11,7 @@ import queue
 import grpc
 from google.protobuf import empty_pb2, unknown_fields
 
-SERVICE = "lamppost.kv.v1.ReplicationService"
+SERVICE = "lamppost.kv.internal.v1.ReplicationService"
 METHOD = f"/{SERVICE}/Sync"
 # Field numbers of replication_service.proto.
 REQUEST_RECEIVER_INCARNATION, REQUEST_EVENTS, REQUEST_SEQUENCE, REQUEST_FULL = 4, 7, 10, 15

@@ -2,8 +2,8 @@
 #include <memory>
 #include <utility>
 
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
-#include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
@@ -50,10 +50,10 @@ Message FieldsOf(const std::string& bytes) {
   return message;
 }
 std::string Wire(const kv::SyncMessage& message) {
-  return FieldsOf<v1::SyncRequest>(EncodeMessage(message)).SerializeAsString();
+  return FieldsOf<kv::internal::v1::SyncRequest>(EncodeMessage(message)).SerializeAsString();
 }
 std::string Wire(const kv::SyncAnswer& answer) {
-  return FieldsOf<v1::SyncResponse>(kv::EncodeAnswer(answer)).SerializeAsString();
+  return FieldsOf<kv::internal::v1::SyncResponse>(kv::EncodeAnswer(answer)).SerializeAsString();
 }
 
 std::string StepOf(Step kind, int which, const std::string& rest) {
@@ -167,8 +167,8 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
 
 // Earlier findings.
 void AddSyncFindings(std::vector<Seed>* seeds) {
-  const auto push = FieldsOf<v1::SyncRequest>(EncodeMessage(Push(20, {}, 12)));
-  v1::SyncRequest wire = push;
+  const auto push = FieldsOf<kv::internal::v1::SyncRequest>(EncodeMessage(Push(20, {}, 12)));
+  kv::internal::v1::SyncRequest wire = push;
   wire.mutable_events(0)->clear_request_id();
   seeds->push_back({"sync_codec", "finding_tag_without_id", Bytes({0}) + wire.SerializeAsString()});
   wire = push;

@@ -8,8 +8,8 @@ namespace lamppost::fuzz {
 
 // A step begins with a byte: its kind plus kStepKinds times the number of its link or peer.
 enum class Step : uint8_t {
-  kMessage,      // Frame: a v1::SyncRequest on an inbound link.
-  kAnswer,       // Frame: a v1::SyncResponse from a peer.
+  kMessage,      // Frame: a kv::internal::v1::SyncRequest on an inbound link.
+  kAnswer,       // Frame: a kv::internal::v1::SyncResponse from a peer.
   kTime,         // Two bytes: milliseconds.
   kWrite,        // Frame: the key.
   kLinkUp,       // To a peer.

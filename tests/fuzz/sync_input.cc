@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 
 namespace lamppost::fuzz {
 namespace {
@@ -29,11 +29,11 @@ std::string WithChecksum(absl::string_view fields, kv::SyncDirection direction) 
 }  // namespace
 
 absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields) {
-  return kv::DecodeSync(WithChecksum<kv::v1::SyncRequest>(fields, kv::SyncDirection::kRequest));
+  return kv::DecodeSync(WithChecksum<kv::internal::v1::SyncRequest>(fields, kv::SyncDirection::kRequest));
 }
 
 absl::StatusOr<kv::SyncAnswer> AnswerFrom(absl::string_view fields) {
-  return kv::DecodeAnswer(WithChecksum<kv::v1::SyncResponse>(fields, kv::SyncDirection::kResponse));
+  return kv::DecodeAnswer(WithChecksum<kv::internal::v1::SyncResponse>(fields, kv::SyncDirection::kResponse));
 }
 
 absl::StatusOr<kv::SyncMessage> SendAndDecode(const kv::SyncMessage& sent) {

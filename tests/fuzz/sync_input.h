@@ -10,8 +10,8 @@
 
 namespace lamppost::fuzz {
 
-// Decodes the fields of a v1::SyncRequest or v1::SyncResponse. Appends the checksum first, because no fuzzer
-// can guess it. Returns the errors of the codec.
+// Decodes the fields of a kv::internal::v1::SyncRequest or kv::internal::v1::SyncResponse. Appends the
+// checksum first, because no fuzzer can guess it. Returns the errors of the codec.
 absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields);
 absl::StatusOr<kv::SyncAnswer> AnswerFrom(absl::string_view fields);
 

@@ -13,7 +13,7 @@
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "services/common/grpc_status.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/wait.h"
@@ -237,17 +237,17 @@ TEST_F(RequestValidationTest, RejectsMalformedMessagesAndUnknownMethods) {
 
 // A node verifies the checksum of a peer's message before it uses any part of it.
 TEST_F(RequestValidationTest, IgnoresTheClockOfADamagedPeerMessage) {
-  const auto stub = v1::ReplicationService::NewStub(client()->channel());
+  const auto stub = kv::internal::v1::ReplicationService::NewStub(client()->channel());
   for (const auto& [counter, checksum] :
        std::vector<std::pair<uint64_t, uint64_t>>{{1 << 30, 1}, {1 << 30, 0}}) {
     grpc::ClientContext context;
     context.set_deadline(absl::ToChronoTime(absl::Now() + absl::Seconds(10)));
     const auto stream = stub->Sync(&context);
-    v1::SyncRequest request;
+    kv::internal::v1::SyncRequest request;
     request.mutable_clock()->set_counter(counter);
     request.set_checksum(checksum);
     stream->Write(request);
-    v1::SyncResponse response;
+    kv::internal::v1::SyncResponse response;
     EXPECT_FALSE(stream->Read(&response));
     const absl::Status status = FromGrpcStatus(stream->Finish());
     EXPECT_EQ(status.code(), StatusCode::kInvalidArgument) << status;

@@ -58,7 +58,7 @@ class Grpcurl : public ::testing::Test {
 TEST_F(Grpcurl, ListsAndDescribesEveryService) {
   const Finished list = Run({}, {"list"});
   ASSERT_EQ(list.exit_code, 0) << list.err;
-  for (const char* service : {kKvService, kAdminService, "lamppost.kv.v1.ReplicationService",
+  for (const char* service : {kKvService, kAdminService, "lamppost.kv.internal.v1.ReplicationService",
                               "grpc.health.v1.Health", "grpc.reflection.v1alpha.ServerReflection"}) {
     EXPECT_THAT(list.out, HasSubstr(service));
     const Finished described = Run({}, {"describe", service});

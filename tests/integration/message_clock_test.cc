@@ -15,8 +15,9 @@
 #include "gmock/gmock.h"
 #include "google/protobuf/descriptor.h"
 #include "gtest/gtest.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
+#include "lamppost/kv/internal/v1/rescue_service.grpc.pb.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "lamppost/rpc/v1/fault_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "tests/integration/rpc/testing/rpc_server.h"
@@ -36,8 +37,8 @@ std::vector<const google::protobuf::ServiceDescriptor*> AllServices() {
   std::vector<const google::protobuf::ServiceDescriptor*> services;
   for (const google::protobuf::Descriptor* message :
        {kv::v1::PutRequest::descriptor(), kv::v1::SnapshotRequest::descriptor(),
-        kv::v1::SyncRequest::descriptor(), rpc::v1::CallRequest::descriptor(),
-        rpc::v1::AddFaultRequest::descriptor()}) {
+        kv::internal::v1::SyncRequest::descriptor(), kv::internal::v1::RescueRequest::descriptor(),
+        rpc::v1::CallRequest::descriptor(), rpc::v1::AddFaultRequest::descriptor()}) {
     for (int i = 0; i < message->file()->service_count(); ++i)
       services.push_back(message->file()->service(i));
   }
@@ -103,13 +104,14 @@ class MessageClockTest : public ::testing::Test {
   }
   // Only a node with a damaged store makes this call.
   void Vouch() {
-    const auto stub = kv::v1::ReplicationService::NewStub(
+    const auto stub = kv::internal::v1::ReplicationService::NewStub(
         grpc::CreateChannel(to_a_.address(), grpc::InsecureChannelCredentials()));
     grpc::ClientContext context;
-    kv::v1::VouchRequest request;
+    kv::internal::v1::VouchRequest request;
     request.mutable_clock()->set_node_id("B");
+    request.mutable_protocol()->set_current(1);
     request.set_cluster(a_.client()->Status()->cluster());
-    kv::v1::VouchResponse response;
+    kv::internal::v1::VouchResponse response;
     (void)stub->Vouch(&context, request, &response);
   }
   // The commands would notice by themselves that there is no such node.
@@ -119,7 +121,13 @@ class MessageClockTest : public ::testing::Test {
     client::AdminClient admin(options);
     EXPECT_FALSE(admin.RemoveMember("Z", client::Force::kNo).ok());
     EXPECT_FALSE(admin.HandOver("Z").ok());
-    EXPECT_FALSE(admin.Rescue({}).ok());
+    const auto rescue = kv::internal::v1::RescueService::NewStub(
+        grpc::CreateChannel(to_a_.address(), grpc::InsecureChannelCredentials()));
+    grpc::ClientContext context;
+    kv::internal::v1::RescueRequest request;
+    request.mutable_clock();
+    kv::internal::v1::RescueResponse response;
+    EXPECT_FALSE(rescue->Rescue(&context, request, &response).ok());
   }
   std::vector<CallRecorder::Message> Recorded() const {
     std::vector<CallRecorder::Message> all;
@@ -198,8 +206,8 @@ TEST_F(MessageClockTest, IsInEveryMessageOfEveryMethod) {
       continue;
     }
     if (clock->counter == 0) continue;
-    kv::v1::SyncRequest request;
-    kv::v1::SyncResponse response;
+    kv::internal::v1::SyncRequest request;
+    kv::internal::v1::SyncResponse response;
     if (absl::EndsWith(message.method, "/Sync")) {
       frames += is_request && request.ParseFromString(message.bytes) && request.has_frame();
       receipts += message.kind == RecordedKind::kResponse && response.ParseFromString(message.bytes) &&

@@ -10,8 +10,8 @@
 #include "absl/strings/str_replace.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/kv/server/codec/sync_codec.h"
@@ -168,15 +168,15 @@ TEST_F(AccessRevocationTest, EndsASnapshotInProgress) {
 
 TEST_F(AccessRevocationTest, EndsALinkFromAPeerOfARevokedAuthority) {
   Caller peer(node(), tls_.WithCertificateOf(other_, "node-B"));
-  const auto stub = v1::ReplicationService::NewStub(peer.client->channel());
+  const auto stub = kv::internal::v1::ReplicationService::NewStub(peer.client->channel());
   const auto link = stub->Sync(&peer.context);
-  v1::SyncRequest greeting;
+  kv::internal::v1::SyncRequest greeting;
   greeting.mutable_clock()->set_node_id("B");
   greeting.mutable_clock()->set_counter(1);
   greeting.set_cluster("lamppost");
   greeting.set_checksum(kv::SyncChecksum(kv::SyncDirection::kRequest, greeting.SerializeAsString()));
   ASSERT_TRUE(link->Write(greeting));
-  v1::SyncResponse answer;
+  kv::internal::v1::SyncResponse answer;
   ASSERT_TRUE(link->Read(&answer)) << link->Finish().error_message();
 
   const std::string both = tls_.Text("ca.crt");

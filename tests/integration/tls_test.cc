@@ -16,8 +16,8 @@
 #include "absl/strings/str_split.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/kv/server/codec/sync_codec.h"
@@ -46,8 +46,8 @@ size_t LinesWith(const std::string& text, absl::string_view what) {
 
 std::vector<std::string> MethodsOfNode() {
   std::vector<std::string> methods;
-  for (const auto* message :
-       {v1::PutRequest::descriptor(), v1::ListMembersRequest::descriptor(), v1::SyncRequest::descriptor()}) {
+  for (const auto* message : {v1::PutRequest::descriptor(), v1::ListMembersRequest::descriptor(),
+                              kv::internal::v1::SyncRequest::descriptor()}) {
     for (int i = 0; i < message->file()->service_count(); ++i) {
       for (std::string& method : MethodsOf(message->file()->service(i))) methods.push_back(std::move(method));
     }
@@ -99,17 +99,17 @@ class Tls : public ::testing::Test {
   // Opens a Sync stream that claims to come from `sender`, and returns its status.
   absl::Status Sync(const KvClient::Credentials& credentials, const std::string& sender) {
     const auto client = node("A")->ClientWith(credentials);
-    const auto stub = v1::ReplicationService::NewStub(client->channel());
+    const auto stub = kv::internal::v1::ReplicationService::NewStub(client->channel());
     grpc::ClientContext context;
     context.set_deadline(absl::ToChronoTime(absl::Now() + kPatience));
     const auto stream = stub->Sync(&context);
-    v1::SyncRequest greeting;
+    kv::internal::v1::SyncRequest greeting;
     greeting.mutable_clock()->set_node_id(sender);
     greeting.mutable_clock()->set_counter(1);
     greeting.set_cluster("lamppost");
     greeting.set_checksum(kv::SyncChecksum(kv::SyncDirection::kRequest, greeting.SerializeAsString()));
     stream->Write(greeting);
-    v1::SyncResponse answer;
+    kv::internal::v1::SyncResponse answer;
     if (stream->Read(&answer)) context.TryCancel();
     return FromGrpcStatus(stream->Finish());
   }

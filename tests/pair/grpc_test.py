@@ -307,7 +307,7 @@ class WitnessRoleTest(ServerTest):
                  ("Get", {"key": "lock"}), ("Scan", {}), ("Scan", {"prefix": "lamppost/"})]
         calls = [(KV + method, request) for method, request in calls]
         calls += [(ADMIN + "AddMember", {"address": "127.0.0.1:1", "nodeId": "X"}), (ADMIN + "Explain", {"key": "k"}),
-                  (ADMIN + "ListConflicts", {}), (ADMIN + "Rescue", {})]
+                  (ADMIN + "ListConflicts", {}), ("lamppost.kv.internal.v1.RescueService/Rescue", {})]
         for method, request in calls:
             answer = self.witness.post(method, **request)
             self.assertEqual((answer.get("code"), reason_of(answer)), ("unavailable", "NODE_IS_WITNESS"), method)

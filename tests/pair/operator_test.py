@@ -13,7 +13,7 @@ from tests.support.resp import encode
 from tests.support.servers import NodeWithRoles, RedisNode, ServerTest, wait_until_in_sync
 
 API = "lamppost.kv.v1."
-HEARTBEAT = API + "ReplicationService/Heartbeat"
+HEARTBEAT = "lamppost.kv.internal.v1.ReplicationService/Heartbeat"
 HAND_OVER = API + "AdminService/HandOver"
 
 
@@ -314,7 +314,8 @@ class HeartbeatTest(ServerTest):
 
     def test_a_heartbeat_is_checked_and_is_no_event(self):
         node = self.start_node("--clock", "logical")
-        heartbeat = {"clock": {"counter": 10**6, "nodeId": "B"}, "cluster": "lamppost", "fence": 1}
+        heartbeat = {"clock": {"counter": 10**6, "nodeId": "B"}, "cluster": "lamppost", "fence": 1,
+                     "protocol": {"current": 1}}
         counters = {node.post(HEARTBEAT, **heartbeat)["clock"].get("counter", 0) for _ in range(5)}
         self.assertEqual(len(counters), 1)
         self.assertLess(int(counters.pop()), 10**6)

@@ -29,7 +29,7 @@ def is_silent(*clients):
 
 
 def preamble(sender, receiver, cluster="lamppost", cluster_id=0, client="ipv4:192.0.2.1:1", certificates=""):
-    lines = ["LAMPPOST-TUNNEL 2", cluster, cluster_id, sender, receiver, client, certificates]
+    lines = ["LAMPPOST-TUNNEL v1-1", cluster, cluster_id, sender, receiver, client, certificates]
     return "\n".join(map(str, lines)).encode() + b"\0"
 
 

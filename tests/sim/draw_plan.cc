@@ -98,6 +98,18 @@ void DrawPairStrikes(Plan* plan, Weather weather, Random* random) {
   }
 }
 
+// Lets some runs end with two releases that cannot work together.
+void DrawIncompatibility(Plan* plan, Random random) {
+  if (!random.Percent(10)) return;
+  plan->strikes.push_back({plan->faults_end_ms, kSettle});
+  plan->strikes.push_back({.at_ms = plan->faults_end_ms + 1,
+                           .fault = random.Percent(50) ? "skip-release" : "unknown-role",
+                           .node = random.Below(2),
+                           .for_ms = DrawDurationMs(*plan, &random),
+                           .amount = random.Below(1000)});
+  plan->faults_end_ms += 100;
+}
+
 // Some attempts time out so soon that their retry meets an unconfirmed write. Others outlast a hang.
 void DrawPatience(Plan* plan, Random random) {
   for (ClientOperation& operation : plan->client_operations) {
@@ -492,6 +504,7 @@ Plan DrawPlan(uint64_t seed) {
   }
   DrawPipelining(&plan, random.Fork('b'));
   AddKeysOfOldDisks(&plan);
+  if (plan.IsPair() && weather != Weather::kChaos) DrawIncompatibility(&plan, random.Fork('v'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

@@ -94,6 +94,7 @@ kv::ReplicatorOptions Node::MakeOptions() {
   kv::ReplicatorOptions options;
   options.node_id = NodeId(index_);
   options.cluster = "sim";
+  options.protocol = dialect_.protocol;
   for (NodeIndex peer = 0; peer < plan_.nodes; ++peer) {
     if (peer != index_) options.peer_addresses.push_back(NodeId(peer));
   }

@@ -154,6 +154,9 @@ class Node : public Endpoint {
   void Force(std::function<bool()> is_wanted, Action on_forced);
   // For the next start. Empty: none.
   void set_witness_url(std::string url) { witness_url_ = std::move(url); }
+  // The protocol takes effect with the next start. The peer finds the unknown value in each heartbeat at
+  // once.
+  void set_dialect(kv::Dialect dialect) { dialect_ = std::move(dialect); }
 
   // The state of a node of a pair. All except the first four REQUIRE IsUp().
   Node* peer() const { return (*env_.nodes)[1 - index_].get(); }
@@ -297,6 +300,7 @@ class Node : public Endpoint {
   std::optional<kv::Exempt> full_disk_;
   bool is_disk_short_ = false;
   std::string witness_url_;
+  kv::Dialect dialect_;
   kv::VersionVector committed_writes_;
   kv::VersionVector fsynced_writes_;
   uint64_t undo_crashes_ = 0;

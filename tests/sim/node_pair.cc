@@ -164,6 +164,7 @@ void Node::ConnectHeartbeats() {
 
 void Node::SendHeartbeat(std::optional<kv::OutgoingHeartbeat> outgoing) {
   if (!outgoing) return;
+  outgoing->heartbeat.dialect.unknown_value = dialect_.unknown_value;
   env_.network->Post(heartbeat_link_, Network::Way::kForth,
                      [to = peer(), heartbeat = std::move(outgoing->heartbeat)] {
                        if (!to->IsServing() || to->stopping_) return;

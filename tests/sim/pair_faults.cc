@@ -573,6 +573,41 @@ bool ChangeWitness(World* world, const Strike& strike) {
   return true;
 }
 
+// ---- Releases
+
+// No timer may end the wait of the node that does not serve, so some of these faults outlast it.
+uint64_t IncompatibleMs(const Scene& scene) {
+  return scene.for_ms + scene.plan.FailOverMs() + (scene.IsVariant(50) ? scene.plan.wait_ms : 0);
+}
+
+// The victim restarts with a release that is too new, and later goes back. Without a witness, the pair has no
+// primary if its former one returns before the replica has taken over.
+void SkipRelease(const Scene& scene) {
+  const uint64_t down_ms = scene.DrawMs();
+  const uint64_t back_ms = down_ms + IncompatibleMs(scene);
+  if (scene.plan.HasWitness() || scene.pair->InSyncPrimary() == scene.other) scene.ExpectFailOver();
+  scene.victim->set_dialect({{kv::kProtocolVersion.current + 2, kv::kProtocolVersion.current + 1}});
+  scene.Kill(scene.victim, down_ms);
+  scene.pair->Hurry(back_ms - 300, 150);
+  scene.After(back_ms, [=] {
+    scene.victim->set_dialect({});
+    scene.Kill(scene.victim, scene.random->Between(1, 300));
+  });
+}
+
+// Only the victim's peer cannot read the heartbeats. The primary goes on, whichever node it is.
+void SendUnknownRole(const Scene& scene) {
+  const uint64_t end_ms = IncompatibleMs(scene);
+  if (Node* const primary = scene.pair->InSyncPrimary()) {
+    scene.pair->ExpectSteadyPrimary(primary);
+    scene.pair->ExpectService({primary}, scene.plan.FailOverMs());
+  }
+  scene.victim->set_dialect({.unknown_value = "FailoverRole 7"});
+  scene.pair->Hurry(end_ms - 300, 150);
+  scene.After(end_ms, [=] { scene.victim->set_dialect({}); });
+  scene.pair->LastsFor(end_ms + kv::ReplicatorOptions().answer_fresh_ms + kReconnectMs);
+}
+
 }  // namespace
 
 // The ranges are for a timeout of 2 s.
@@ -622,6 +657,8 @@ const std::vector<PairFault>& PairFaults() {
       {"client-crash", 1, kChaos, AsInCluster},
       {"clock-change", 1, kChaos, AsInCluster},
       {"wall-jump", 2, kChaos, AsInCluster, Shape::kPair},
+      {"skip-release", 0, kMild, Always<SkipRelease>},
+      {"unknown-role", 0, kMild, Always<SendUnknownRole>},
       {"stop-witness", 5, kMild, Always<StopWitness>, kWitness},
       {"cut-witness", 4, kMild, Always<CutWitness>, kWitness},
       {"lose-for-good", 2, kDisks, LoseForGood, kWitness},

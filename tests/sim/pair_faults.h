@@ -24,7 +24,7 @@ enum class Weather {
 
 struct PairFault {
   const char* name;
-  uint64_t weight;  // How often plans draw it.
+  uint64_t weight;  // How often plans draw it. 0: draw_plan.cc adds it in a step of its own.
   Weather weather;
   // Strike::for_ms is its duration, and Strike::amount chooses a variant. Returns false if it is impossible
   // at present.

@@ -5,14 +5,19 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "tests/mutations/mutation.h"
 
 namespace lamppost::sim {
 namespace {
 
-// A record lists the names of stores, with spaces between them.
+// Returns the names of the stores in a record, with spaces between them.
+std::string StoresIn(const std::string& record) {
+  return std::pair<std::string, std::string>(absl::StrSplit(record, absl::MaxSplits(' ', 1))).second;
+}
+
 bool NamesBoth(const std::string& record) {
-  return absl::StrContains(record, " ");
+  return absl::StrContains(StoresIn(record), " ");
 }
 
 }  // namespace
@@ -45,11 +50,11 @@ kv::WitnessAnswer Witness::Serve(NodeIndex from, const kv::WitnessCall& call, St
     return {call.id, absl::OkStatus(), store->incarnation, record.version, record.text, is_registered};
   }
   if (call.if_version != record.version) return {call.id, absl::AbortedError("the record has changed")};
-  if (!call.record->empty()) observer_->OnClaim(from, /*is_granted=*/!NamesBoth(*call.record));
+  if (!StoresIn(*call.record).empty()) observer_->OnClaim(from, /*is_granted=*/!NamesBoth(*call.record));
   if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && record.version && record.text == *call.record)
     return {call.id};
   record = {Timestamp{++store->counter, {kFirstUrl, store->incarnation}}, *call.record};
-  store->latest = record.text;
+  store->latest = StoresIn(record.text);
   observer_->OnNote(absl::StrCat("the witness stores for ", NodeId(from), ": ", record.text));
   return {call.id};
 }

@@ -31,7 +31,7 @@ class Witness {
   // Each URL names a witness of its own. on_answer may never run.
   void Call(NodeIndex from, const std::string& url, kv::WitnessCall call,
             std::function<void(kv::WitnessAnswer)> on_answer);
-  // The text of the latest write.
+  // The stores that the latest write has named.
   const std::string& RecordAt(const std::string& url) { return stores_[url].latest; }
   bool AreWritesOnTheirWay() const { return write_token_.use_count() > 1; }
 

@@ -24,7 +24,7 @@ def record_at(witness, cluster_id=""):
     """Returns the ids of the nodes that the witness names. Without an id, the witness must have one record."""
     entries = witness.post(KV + "Scan", prefix=f"lamppost/witness/{cluster_id}")["entries"]
     [entry] = [entry for entry in entries if "/addresses-" not in entry["key"]]
-    return [store.partition("/")[0] for store in entry["value"].get("text", "").split()]
+    return [store.partition("/")[0] for store in entry["value"].get("text", "").split()[1:]]
 
 
 def cluster_id_of(node):

@@ -464,8 +464,11 @@ class FindingSearch {
       if (!pairs.insert(NodeNames{report.from, report.to}).second) continue;
       Add(section::kRejection,
           {absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
-           absl::StrCat("Run 'lamppost health' at the host of ", report.to,
-                        ", and read the logs of both nodes.")});
+           report.peer->refusal() == kv::v1::SYNC_REFUSAL_INCOMPATIBLE
+               ? "Run the same release at both nodes. Go back to the earlier one, and upgrade one release at "
+                 "a time."
+               : absl::StrCat("Run 'lamppost health' at the host of ", report.to,
+                              ", and read the logs of both nodes.")});
     }
   }
 

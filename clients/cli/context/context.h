@@ -45,6 +45,9 @@ class Context {
 
   const Arguments& arguments() const { return arguments_; }
   const Io& io() const { return io_; }
+  // For a client that only one command needs.
+  client::ClientOptions MakeOptions();
+  const client::ClientEnvironment& environment() const { return environment_; }
   client::TimeSource& time() { return *environment_.time; }
 
   // Reads the credentials. INVALID_ARGUMENT if they are unusable; the command must then end.
@@ -102,7 +105,6 @@ class Context {
   int ReportUsage(absl::string_view message);
 
  private:
-  client::ClientOptions MakeOptions();
   void PrintAttempt(const client::AttemptReport& report);
 
   Arguments arguments_;

@@ -23,11 +23,15 @@
 #include "clients/cli/recovery/rescue_summary.h"
 #include "clients/cli/recovery/rescued_value.h"
 #include "clients/cpp/admin_client.h"
+#include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/retry.h"
+#include "lamppost/kv/internal/v1/rescue_service.grpc.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/protocol_version.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/damaged_store.h"
 #include "services/storage/data_directory.h"
@@ -173,7 +177,12 @@ class NodeSnapshot : private client::SnapshotReceiver, private kv::SnapshotSink 
 class RescueSender {
  public:
   RescueSender(Context* context, const Origin& store, const kv::VersionVector& version_vector)
-      : context_(context), client_(context->MakeAdminClient()) {
+      : context_(context),
+        options_(context->MakeOptions()),
+        link_(options_.nodes.front(), options_.credentials),
+        connection_(client::ConnectionOptionsOf(options_, context->environment())) {
+    request_.mutable_protocol()->set_current(kv::kProtocolVersion.current);
+    request_.mutable_protocol()->set_oldest(kv::kProtocolVersion.oldest);
     std::random_device random;
     request_.set_id(std::uniform_int_distribution<uint64_t>()(random));
     ToProto(store, request_.mutable_store());
@@ -189,7 +198,7 @@ class RescueSender {
     std::string version = kv::EncodeVersion(entry.version);
     const bool continues_event = std::exchange(event_, entry.version.timestamp) == entry.version.timestamp;
     MakeRoom(entry.key.size() + version.size(), (continues_event ? 8 : 1) * kRequestBytes);
-    kv::v1::RescuedVersion* const added = request_.add_versions();
+    kv::internal::v1::RescuedVersion* const added = request_.add_versions();
     added->set_key(entry.key);
     added->set_version(std::move(version));
   }
@@ -206,15 +215,32 @@ class RescueSender {
   bool has_merged() const { return has_merged_; }
 
  private:
+  using Stub = kv::internal::v1::RescueService::Stub;
+
   static constexpr size_t kRequestBytes = size_t{256} << 10;
 
   void MakeRoom(size_t bytes, size_t bytes_max) {
     if (bytes_ > 0 && bytes_ + bytes > bytes_max) Send();
     bytes_ += bytes;
   }
+  client::Result<kv::internal::v1::RescueResponse> Call() {
+    client::Result<kv::internal::v1::RescueResponse> result;
+    client::CallSpec spec{"Rescue", client::CallKind::kRepeatableWrite, "", context_->RemainingMs()};
+    spec.noun = "change";
+    client::CallEnd end = connection_.Call(spec, [&](size_t, uint64_t clock, int64_t timeout_ms) {
+      request_.mutable_clock()->set_counter(clock);
+      result.response.Clear();
+      return client::AttemptOver(&link_, &Stub::Rescue, request_, timeout_ms, &result.response);
+    });
+    result.status = std::move(end.status);
+    result.outcome = end.outcome;
+    result.node = std::move(end.node);
+    result.attempts = end.attempts;
+    return result;
+  }
   void Send() {
     if (!failure_) {
-      const auto answer = client_->Rescue(request_, {context_->RemainingMs()});
+      const auto answer = Call();
       if (!answer.ok()) failure_ = FailureOf(answer);
       has_merged_ |= answer.response.merged();
     }
@@ -225,8 +251,10 @@ class RescueSender {
   }
 
   Context* const context_;
-  const std::unique_ptr<client::AdminClient> client_;
-  kv::v1::RescueRequest request_;
+  const client::ClientOptions options_;
+  client::ReadyLink<Stub> link_;
+  client::Connection connection_;
+  kv::internal::v1::RescueRequest request_;
   size_t bytes_ = 0;  // Of its versions and rewrites.
   Timestamp event_;   // Of the latest version.
   bool has_merged_ = false;

@@ -114,7 +114,10 @@ void FillPeer(const Replicator& replicator, const Peer& peer, uint64_t now_ms, v
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
   status->set_detail(peer.link().detail().empty() ? peer.memory_problem() : peer.link().detail());
-  if (peer.link().state() == LinkState::kRefused && peer.link().detail() == ToString(peer.last_refusal())) {
+  if (peer.incompatibility() && peer.link().detail() == peer.incompatibility()->why) {
+    status->set_refusal(v1::SYNC_REFUSAL_INCOMPATIBLE);
+  } else if (peer.link().state() == LinkState::kRefused &&
+             peer.link().detail() == ToString(peer.last_refusal())) {
     status->set_refusal(static_cast<v1::SyncRefusal>(peer.last_refusal()));
     // The peer also says so if no process answers at the address, which is the usual case.
     if (peer.last_refusal() == Refusal::kNotAtAddress)
@@ -327,8 +330,8 @@ class WithoutHeartbeats : public grpc::experimental::ServerInterceptorFactoryInt
   const std::shared_ptr<ServerInterceptorFactoryInterface> next_;
 };
 
-v1::ShareSettingsRequest SettingsToShare(const Settings& settings) {
-  v1::ShareSettingsRequest shared;
+internal::v1::ShareSettingsRequest SettingsToShare(const Settings& settings) {
+  internal::v1::ShareSettingsRequest shared;
   for (const auto& [name, value] : OptionsThatClientsNotice(settings))
     (*shared.mutable_options())[name] = value;
   if (settings.redis) shared.set_redis_port(settings.redis->port);
@@ -517,6 +520,7 @@ absl::Status Node::Serve() {
   admin_service_ = std::make_unique<AdminServiceImpl>(MemberAdminOptions{settings_.cluster, peer_credentials},
                                                       limits, node_context_.get(), inspected,
                                                       snapshot_calls_.get(), faults_.get(), traces_.get());
+  rescue_service_ = std::make_unique<RescueServiceImpl>(limits, node_context_.get());
   links_ = std::make_unique<PeerLinks>(node_context_.get(), peer_credentials);
   if (settings_.witness)
     CreateWitnessLink(tls_ == nullptr ? nullptr : security::MakeWitnessCredentials(settings_.tls));
@@ -541,7 +545,8 @@ absl::Status Node::Serve() {
   options.initial_state = ServingState::kNotServing;
   options.services = {{kv_service_.get(), v1::KvService::service_full_name()},
                       {admin_service_.get(), v1::AdminService::service_full_name()},
-                      {replication_service_.get(), v1::ReplicationService::service_full_name()}};
+                      {rescue_service_.get(), internal::v1::RescueService::service_full_name()},
+                      {replication_service_.get(), internal::v1::ReplicationService::service_full_name()}};
   if (settings_.metrics) {
     request_metrics_ = std::make_shared<RequestMetrics>(ServiceNames(options));
     options.interceptors = {std::make_shared<WithoutHeartbeats>(request_metrics_->interceptors())};
@@ -770,7 +775,7 @@ void Node::ShareSettings(uint64_t now_ms) {
 }
 
 // Unless a node announces another address, clients are sent to the host at which its peer reaches it.
-void Node::LearnAddresses(const v1::ShareSettingsRequest& of_peer) {
+void Node::LearnAddresses(const internal::v1::ShareSettingsRequest& of_peer) {
   const std::vector<Peer>& peers = replicator_->peers();
   const auto peer = std::ranges::find_if(peers, [&](const Peer& each) {
     return !each.is_retired() && each.node_id() == of_peer.clock().node_id();
@@ -1010,8 +1015,9 @@ void Node::UpdateHealth() {
   const bool serves_peers = state != NodeState::kDecidingIncarnation && state != NodeState::kRemoved;
   set("", state == NodeState::kServing);
   set(v1::KvService::service_full_name(), state == NodeState::kServing);
-  set(v1::ReplicationService::service_full_name(), serves_peers);
+  set(internal::v1::ReplicationService::service_full_name(), serves_peers);
   set(v1::AdminService::service_full_name(), serves_peers && is_ready);
+  set(internal::v1::RescueService::service_full_name(), serves_peers && is_ready);
 }
 
 }  // namespace lamppost::kv

@@ -25,6 +25,7 @@
 #include "services/kv/driver/outbox.h"
 #include "services/kv/redis/server.h"
 #include "services/kv/server/admin/admin_service.h"
+#include "services/kv/server/admin/rescue_service.h"
 #include "services/kv/server/admin/snapshot_calls.h"
 #include "services/kv/server/admin/trace_calls.h"
 #include "services/kv/server/calls/kv_service.h"
@@ -148,7 +149,7 @@ class Node : private Outbox {
   void ReportAlive();
   void FollowRoute();
   void ShareSettings(uint64_t now_ms);
-  void LearnAddresses(const v1::ShareSettingsRequest& of_peer);
+  void LearnAddresses(const internal::v1::ShareSettingsRequest& of_peer);
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
   absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;
@@ -183,6 +184,7 @@ class Node : private Outbox {
   std::unique_ptr<SnapshotCalls> snapshot_calls_;
   std::unique_ptr<TraceCalls> traces_;
   std::unique_ptr<AdminServiceImpl> admin_service_;
+  std::unique_ptr<RescueServiceImpl> rescue_service_;
   std::unique_ptr<PeerLinks> links_;
   WitnessSecrets witness_secrets_;
   std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness, like the next member.

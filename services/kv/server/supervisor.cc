@@ -16,7 +16,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/log.h"
@@ -27,6 +27,7 @@
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/server/admin/member_admin.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/protocol_codec.h"
 #include "services/kv/server/node.h"
 #include "services/kv/server/peer_file.h"
 #include "services/kv/server/settings.h"
@@ -361,18 +362,19 @@ bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
 }
 
 absl::Status Supervisor::CallVouch(const Address& peer, const OwedWrites& owed) {
-  v1::VouchRequest request;
+  internal::v1::VouchRequest request;
   request.mutable_clock()->set_node_id(settings_.node_id);
   request.set_cluster(settings_.cluster);
   request.set_cluster_id(owed.cluster_id.final_value());
   ToProto(owed.writes, request.mutable_writes());
   ToProto(owed.unconfirmed, request.mutable_unconfirmed_writes());
+  ToProto(kProtocolVersion, request.mutable_protocol());
   request.set_may_be_incomplete(owed.may_be_incomplete);
   const auto credentials = settings_.tls.empty() ? nullptr : security::MakePeerCredentials(settings_.tls);
-  v1::ReplicationService::Stub stub(NewProbeChannel(peer, credentials));
+  internal::v1::ReplicationService::Stub stub(NewProbeChannel(peer, credentials));
   grpc::ClientContext context;
   context.set_deadline(absl::ToChronoTime(absl::Now() + kVouchTimeout));
-  v1::VouchResponse response;
+  internal::v1::VouchResponse response;
   const absl::Status status = FromGrpcStatus(
       RunCancellably([&] { return stub.Vouch(&context, request, &response); }, [&] { context.TryCancel(); }));
   return status.ok() && credentials ? CheckCertified(context, response.clock().node_id()) : status;

@@ -87,10 +87,8 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.primary_timeout_ms = decoder.Varint();
   record.writer = decoder.GetOrigin();
   record.accepted_parts = GetVersionVector(&decoder);
-  if (!decoder.Done()) {  // The record of 1.0.0-rc.5 ends here.
-    record.own_address = std::string(decoder.StringView());
-    record.recorded_store = decoder.Varint();
-  }
+  record.own_address = std::string(decoder.StringView());
+  record.recorded_store = decoder.Varint();
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

@@ -142,8 +142,9 @@ absl::Status Failover::HandOver(const std::string& node_id) {
 absl::Status Failover::Force() {
   // The latest heartbeat may be from an earlier process than the one that has just begun to answer.
   const bool is_peer_arriving = detector_.peer() == nullptr && detector_.IsPeerArriving();
-  const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy() || is_peer_arriving;
-  const bool has_loss = pending_loss_ != Loss::kNone && !is_peer_arriving;
+  const bool is_state_unknown = is_peer_arriving || detector_.HearsIncompatiblePeer();
+  const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy() || is_state_unknown;
+  const bool has_loss = pending_loss_ != Loss::kNone && !is_state_unknown;
   if (is_peer_live && !(has_loss && IsNodeToForce(replicator_->me(), state_, detector_.latest()))) {
     const std::string& node_id = detector_.latest().sender.node_id;
     return MakeError(
@@ -169,9 +170,14 @@ absl::Status Failover::Force() {
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
   stepped_ms_ = alive_ms_ = now_ms;
+  if (const std::optional<Heartbeat> unreadable = detector_.TakeUnreadable())
+    replicator_->NoteUnreadable({unreadable->sender.node_id, unreadable->boot_id}, unreadable->dialect);
   // A replica follows until it may claim. Otherwise a primary that keeps falling silent for just over the
   // timeout would never be replaced, but the replica would close its connections each time.
   detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
+  // An incompatible primary cannot tell this node that it has dropped it.
+  if (primary() == nullptr && detector_.peer() == nullptr && detector_.HearsIncompatiblePeer())
+    is_admitted_ = false;
   state_.service_level = service_level;
   if (std::exchange(abandons_copy_, false)) {
     report_.Log("goes on with only a part of the data, because an operator has forced it during its copy",
@@ -568,6 +574,7 @@ void Failover::CompareWitnesses() {
 // | is the primary                                | claims, unless its peer is about to get in sync |
 // | was deaf, or knows of a loss                  | watches                                         |
 // | stops or lacks data, or its peer is only busy | watches                                         |
+// | hears an incompatible peer, without a witness | watches                                         |
 // | has given a lease that may still last         | watches                                         |
 // | is a dropped replica                          | claims, unless it has only just returned        |
 // | otherwise                                     | claims, unless its election has only just begun |
@@ -583,7 +590,7 @@ Failover::Aim Failover::ChooseAim() const {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
     return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
-  if (detector_.WasDeaf() || record_.loss != Loss::kNone) return Aim::kWatch;
+  if (detector_.WasDeaf() || record_.loss != Loss::kNone || AwaitsIncompatiblePeer()) return Aim::kWatch;
   if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
     return Aim::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
@@ -789,12 +796,14 @@ void Failover::NoteMissedWrites() {
 // | knows of a loss that no operator has accepted                | kOutdated |
 // | may serve, or is an in-sync replica                          | kCurrent  |
 // | follows a primary, or has learned that it has missed a claim | kOutdated |
+// | hears an incompatible peer, without a witness                | kOutdated |
 // | has not had the time to ask its peer and the witness         | kAsking   |
 // | otherwise                                                    | kCurrent  |
 Freshness Failover::freshness() const {
   if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) return Freshness::kOutdated;
   if (MayServe() || HasInSyncPeer()) return Freshness::kCurrent;
-  if (state_.role == Role::kReplica || record_.has_missed_writes) return Freshness::kOutdated;
+  if (state_.role == Role::kReplica || record_.has_missed_writes || AwaitsIncompatiblePeer())
+    return Freshness::kOutdated;
   return detector_.running_ms() < options_.witness_call_ms() ? Freshness::kAsking : Freshness::kCurrent;
 }
 
@@ -802,7 +811,8 @@ Freshness Failover::freshness() const {
 // long steps, so it does not use the running time.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || record_.yields_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync()) &&
+  return (witness_ || record_.yields_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||
+          AwaitsIncompatiblePeer()) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 
@@ -840,7 +850,7 @@ void Failover::UpdateReport() {
   const bool refuses = route_.kind == Route::Kind::kRefuse;
   const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
                                MayStand() && !detector_.WasDeaf() && !AwaitsFirstSync() &&
-                               !record_.yields_to_peer;
+                               !AwaitsIncompatiblePeer() && !record_.yields_to_peer;
   report_.Update({.state = state_,
                   .witness = witness_ ? &*witness_ : nullptr,
                   .has_primary = has_primary,
@@ -883,7 +893,10 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_ms_ = alive_ms_;
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
-  if (!index || !replicator_->peers()[*index].has_answered()) return std::nullopt;
+  if (!index) return std::nullopt;
+  // An incompatible peer has to hear this node during a long step, too.
+  const Peer& peer = replicator_->peers()[*index];
+  if (!peer.has_answered() && !peer.incompatibility()) return std::nullopt;
   // A peer that has restarted would wait for this node's vote, and an undo on a full disk may never end.
   if (replicator_->IsUndoing()) return std::nullopt;
   sent_ = {*index,
@@ -896,9 +909,10 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
             .timeout_ms = options_.timeout_ms,
             .state = state_,
             .version_vector = replicator_->confirmable(),
-            .partial_writes = replicator_->PartiallySyncedOf(replicator_->peers()[*index].node_id()),
+            .partial_writes = replicator_->PartiallySyncedOf(peer.node_id()),
             .accepted_parts = record_.accepted_parts,
-            .receiver_address = replicator_->peers()[*index].address()}};
+            .receiver_address = peer.address(),
+            .dialect = {replicator_->options().protocol}}};
   AddEcho(&sent_->heartbeat);
   return sent_;
 }

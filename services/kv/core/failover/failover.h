@@ -184,6 +184,8 @@ class Failover {
   ExpiryDuty expiry_duty() const;
   bool DoesTimerGrantClaim() const;
   bool HasServedAloneLast() const;
+  // An incompatible peer may be serving. Only a witness could tell.
+  bool AwaitsIncompatiblePeer() const { return !witness_ && detector_.HearsIncompatiblePeer(); }
   bool AwaitsFirstSync() const { return options_.awaits_first_sync && state_.is_store_new; }
   bool HasWholeTransactions() const;
   void AcceptOrphanedParts();

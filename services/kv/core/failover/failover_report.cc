@@ -156,7 +156,9 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
                         "'");
   }
   std::string why;
-  if (situation.yields_to_peer) {
+  if (situation.witness == nullptr && detector_.HearsIncompatiblePeer()) {
+    why = "that node runs an incompatible release, and may be serving; run the same release at both";
+  } else if (situation.yields_to_peer) {
     why = situation.witness == nullptr ? "that node may still use a witness, and may have served alone"
                                        : "that node has run without the witness, and may have served alone";
   } else if (situation.witness != nullptr) {
@@ -170,7 +172,8 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
   if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";
   if (why.empty()) why = "the witness has not let it serve alone yet";
-  const bool may_be_off = detector_.peer() == nullptr && !detector_.IsPeerBusy();
+  const bool may_be_off =
+      detector_.peer() == nullptr && !detector_.IsPeerBusy() && !detector_.HearsIncompatiblePeer();
   return absl::StrCat(
       "may not serve clients without the other node: ", why,
       may_be_off ? "; only if the other node is off for good, see 'lamppost hand-over --force'" : "");

@@ -204,6 +204,87 @@ TEST_F(FailoverTest, TimerGrantsAClaimAfterTheWaitAndAtOnceAfterTheNextStart) {
   EXPECT_EQ(a_->state().claims, 2u);
 }
 
+class IncompatibleFailoverTest : public FailoverTest {
+ protected:
+  Heartbeat Unreadable(const ElectionState& state) const {
+    Heartbeat heartbeat = HeartbeatOfB(state);
+    heartbeat.dialect.unknown_value = "FailoverRole 7";
+    return heartbeat;
+  }
+  void FollowB() {
+    epoch_ = EpochOf(3, kB);
+    Hear(PrimaryB());
+    ASSERT_TRUE(a_->state().is_in_sync);
+  }
+  // A must wait for two minutes. It then lacks writes, so it also waits once B is silent.
+  void ExpectWaitBeside(const std::function<std::optional<Heartbeat>()>& heard) {
+    MsUntilPrimary(heard);
+    EXPECT_EQ(a_->state().role, Role::kWaiting);
+    EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+    EXPECT_EQ(a_->status().freshness, Freshness::kOutdated);
+    EXPECT_TRUE(absl::StrContains(a_->status().detail, "incompatible release")) << a_->status().detail;
+    EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE");
+    EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 600);
+  }
+  // Changes the answers of B on their way.
+  void ReplicateWith(const std::function<void(SyncAnswer*)>& change) {
+    for (const testing::NodeIndex node : {kA, kB}) cluster_.RunUntilIdle(node);
+    for (testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
+      if (packet.IsAnswer() && packet.from == kB) change(&std::get<SyncAnswer>(packet.body));
+      cluster_.Receive(packet.to, {packet});
+    }
+  }
+};
+
+TEST_F(IncompatibleFailoverTest, PrimaryDropsThePeerAndGoesOn) {
+  WriteAsPrimary();
+  const uint64_t route_version = a_->route().version;
+  cluster_.Advance(kTimes.heartbeat_ms());
+  Step(Unreadable(ReplicaB()));
+  Hear(ReplicaB());  // These may have been overtaken.
+  EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
+  EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
+  EXPECT_EQ(a_->route().version, route_version);
+  EXPECT_EQ(a_->clearance().lease_ends_ms, UINT64_MAX);
+}
+
+TEST_F(IncompatibleFailoverTest, CandidateGetsNoVote) {
+  Hear(StateOf(Role::kWaiting, {}, 1));
+  ASSERT_EQ(a_->state().role, Role::kCandidate);
+  ExpectWaitBeside([this] { return Unreadable(StateOf(Role::kVoter, OriginOf(kA), 2)); });
+}
+
+TEST_F(IncompatibleFailoverTest, ReplicaGivesNoLeaseAndDoesNotTakeOver) {
+  FollowB();
+  const uint64_t lease_ms = cluster_.now_ms();
+  cluster_.Advance(kTimes.heartbeat_ms());
+  Step(Unreadable(PrimaryB()));
+  EXPECT_EQ(a_->TakeHeartbeat().value().heartbeat.lease_ms, lease_ms);
+  ExpectWaitBeside([this] { return Unreadable(PrimaryB()); });
+}
+
+TEST_F(IncompatibleFailoverTest, ReplicaDoesNotTakeOverFromAPrimaryThatRefusesIt) {
+  FollowB();
+  ExpectWaitBeside([this] {
+    ReplicateWith([](SyncAnswer* answer) { answer->refusal = Refusal::kIncompatible; });
+    return std::nullopt;
+  });
+}
+
+TEST_F(IncompatibleFailoverTest, NodeThatHasServedAloneDoesNotResumeBesideAnotherVersion) {
+  MsUntilPrimary();
+  Open();
+  const auto of_new_process = [this] {
+    Heartbeat heartbeat = HeartbeatOfB({});
+    ++heartbeat.boot_id;
+    heartbeat.dialect.protocol = {kProtocolVersion.current + 2, kProtocolVersion.current + 1};
+    return heartbeat;
+  };
+  MsUntilPrimary(of_new_process);
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+  EXPECT_LE(MsUntilPrimary(), kTimes.timeout_ms + 200);
+}
+
 TEST_F(FailoverTest, StartingNodeDoesNotGiveUpOnAPeerInALongStep) {
   const auto unverified = [this] {
     Heartbeat heartbeat = HeartbeatOfB(PrimaryB());

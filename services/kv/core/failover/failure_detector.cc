@@ -24,6 +24,12 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
   const bool is_foreign = heartbeat.cluster != replicator_.options().cluster ||
                           ClusterId::FromFinal(heartbeat.cluster_id).IsForeignTo(replicator_.cluster_id());
   if (is_foreign || (peer != nullptr && peer->node_id() != heartbeat.sender.node_id)) return false;
+  const bool is_readable = heartbeat.dialect.IsReadableBy(replicator_.options().protocol);
+  if (!is_readable || (peer != nullptr && peer->IsIncompatible(heartbeat.boot_id))) {
+    incompatible_ms_ = running_ms_;
+    if (!is_readable) unreadable_ = std::move(heartbeat);
+    return false;
+  }
   // Suppose that this node starts while its peer stores a large command. The peer cannot answer Syncs, so its
   // process stays unverified. But it is alive, and may have writes that this node lacks.
   if (heartbeat.is_busy) busy_ms_ = running_ms_;
@@ -60,12 +66,18 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   timeout_ms_ = std::max(options_.timeout_ms, is_member ? contact_.latest.timeout_ms : 0);
   contact_.is_new = false;
   const uint64_t boot_id = is_member ? replicator_.peers()[contact_.index].report().boot_id : 0;
-  const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id);
+  const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id) ||
+                         replicator_.peers()[contact_.index].IsIncompatible(contact_.latest.boot_id);
   is_reached_ =
       contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
   reached_ms_ = contact_.reached_ms.value_or(reached_ms_);
   if (IsDeaf()) deaf_ms_ = running_ms_;
+  for (const Peer& peer : replicator_.peers()) {
+    if (!peer.incompatibility() || peer.incompatibility()->heard_ms <= incompatibility_heard_ms_) continue;
+    incompatibility_heard_ms_ = peer.incompatibility()->heard_ms;
+    incompatible_ms_ = running_ms_;
+  }
   const auto is_answering = [this](const Peer& peer) { return replicator_.members().IsAnswering(peer); };
   const bool has_answers = absl::c_any_of(replicator_.peers(), is_answering);
   answering_since_ms_ =

@@ -6,6 +6,9 @@
 // - They begin again after the node was *deaf*. A deaf node runs, but exchanges no heartbeats: it undoes
 //   writes, or is not a member.
 //
+// An *incompatible* process (peer.h) is never reached, so it gives no vote, lease or confirmation, and gets
+// no new echo. But the node *hears* it, and so knows that it runs.
+//
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILURE_DETECTOR_H_
@@ -14,6 +17,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/options.h"
@@ -43,6 +47,8 @@ class FailureDetector {
   // Takes the state only of the process that answers at the peer's address. Returns whether that process is
   // new or newly reached, and should therefore get a heartbeat at once.
   bool Receive(Heartbeat heartbeat);
+  // Returns the latest heartbeat of the peer that this node could not read, once.
+  std::optional<Heartbeat> TakeUnreadable() { return std::exchange(unreadable_, std::nullopt); }
   // Advances the running time, and decides whether the peer is reached. Call it after Receive, before the
   // rest.
   // grace_ms: extends the timeout.
@@ -58,12 +64,16 @@ class FailureDetector {
   const Heartbeat& latest() const { return contact_.latest; }
   // Whether the peer has said within the timeout that it is in a long step, whether it was reached or not.
   bool IsPeerBusy() const { return IsRecent(busy_ms_); }
+  // Whether an incompatible process of the peer has shown within the timeout that it runs.
+  bool HearsIncompatiblePeer() const { return IsRecent(incompatible_ms_); }
   // Whether this node is deaf, or was so within the timeout.
   bool WasDeaf() const { return IsDeaf() || IsRecent(deaf_ms_); }
   // Whether the peer has begun to answer Syncs within the timeout, so that a heartbeat may be on its way.
   bool IsPeerArriving() const { return IsRecent(answering_since_ms_); }
-  // The running time since which this node has not been deaf, and its peer has not been busy.
-  uint64_t able_since_ms() const { return std::max(deaf_ms_.value_or(0), busy_ms_.value_or(0)); }
+  // The running time since which this node has not been deaf, and its peer neither busy nor incompatible.
+  uint64_t able_since_ms() const {
+    return std::max({deaf_ms_.value_or(0), busy_ms_.value_or(0), incompatible_ms_.value_or(0)});
+  }
   // The running time at which any process of the peer was last reached, or 0.
   uint64_t reached_ms() const { return reached_ms_; }
 
@@ -86,9 +96,12 @@ class FailureDetector {
   const Replicator& replicator_;
   Contact contact_;
   bool is_reached_ = false;
-  // These four are running times.
+  std::optional<Heartbeat> unreadable_;
+  uint64_t incompatibility_heard_ms_ = 0;  // The latest Incompatibility::heard_ms that an Update has seen.
+  // These five are running times.
   uint64_t reached_ms_ = 0;
   std::optional<uint64_t> busy_ms_;
+  std::optional<uint64_t> incompatible_ms_;
   std::optional<uint64_t> deaf_ms_;
   std::optional<uint64_t> answering_since_ms_;  // Unset while no peer answers Syncs.
   std::optional<uint64_t> updated_ms_;

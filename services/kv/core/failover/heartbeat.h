@@ -99,6 +99,7 @@ struct Heartbeat {
   VersionVector accepted_parts = {};  // As in EpochRecord.
   bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
   std::string receiver_address = {};  // At which the sender reaches the receiver.
+  Dialect dialect = {};
 };
 
 struct OutgoingHeartbeat {

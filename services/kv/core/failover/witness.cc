@@ -27,6 +27,19 @@ std::string NodeIdOf(const std::string& store) {
 
 }  // namespace
 
+std::string EncodeWitnessRecord(const ProtocolVersion& own, std::vector<std::string> stores) {
+  absl::c_sort(stores);
+  stores.insert(stores.begin(), ToWord(own));
+  return absl::StrJoin(stores, " ");
+}
+
+std::optional<std::vector<std::string>> DecodeWitnessRecord(const ProtocolVersion& own,
+                                                            absl::string_view record) {
+  const std::vector<std::string> words = absl::StrSplit(record, ' ', absl::SkipEmpty());
+  if (words.empty() || !own.WorksWith(ParseProtocolVersion(words.front()))) return std::nullopt;
+  return std::vector(words.begin() + 1, words.end());
+}
+
 Witness::Witness(const FailoverOptions* options, const Replicator* replicator,
                  const FailureDetector* detector, WitnessState own, bool is_forced)
     : options_(*options),
@@ -102,7 +115,8 @@ void Witness::Write(std::vector<std::string> stores) {
   writing_ = std::move(stores);
   if (!version_) writing_.clear();
   absl::c_sort(writing_);
-  Call(Phase::kWriting, {.record = absl::StrJoin(writing_, " "), .if_version = version_});
+  Call(Phase::kWriting,
+       {.record = EncodeWitnessRecord(replicator_.options().protocol, writing_), .if_version = version_});
 }
 
 void Witness::Pause() {
@@ -121,11 +135,15 @@ void Witness::Fail(absl::string_view error) {
 
 // See the table in the header.
 void Witness::OnRead(const WitnessAnswer& answer) {
+  version_ = answer.version;
+  std::optional<std::vector<std::string>> stores =
+      version_ ? DecodeWitnessRecord(replicator_.options().protocol, answer.record)
+               : std::vector<std::string>();
+  if (!stores) return OnUnknownRecord();
   error_.clear();
   own_.incarnation = answer.incarnation;
-  stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
+  stores_ = *std::move(stores);
   has_claim_ &= is_forced_ || stores_.empty() || Names(store_);
-  version_ = answer.version;
   read_node_ids_.clear();
   for (const std::string& store : stores_) read_node_ids_.push_back(NodeIdOf(store));
   read_boot_id_ = call_boot_id_;
@@ -144,6 +162,13 @@ void Witness::OnRead(const WitnessAnswer& answer) {
     phase_ = Phase::kAwaitingEcho;
     due_ms_ = detector_.running_ms() + kWatchMs;
   }
+}
+
+// The writer of the record may be serving alone.
+void Witness::OnUnknownRecord() {
+  has_claim_ &= is_forced_;
+  Fail("has a record from an incompatible release; run that release, or stop one node and force the other");
+  if (has_claim_) Write({store_});
 }
 
 void Witness::OnWritten() {

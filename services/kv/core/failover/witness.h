@@ -13,6 +13,9 @@
 // | is forced       | is not "only me"       | "only me"                                               |
 // | releases        | is not "both"          | "both", once its replica has echoed a later heartbeat   |
 //
+// A record begins with the protocol version of its writer. A record of an unknown version counts as a failed
+// call. It also ends a claim, and only a forced node overwrites it.
+//
 // A claim ends if the record names only other stores: an operator has replaced the node or forced its peer.
 // The primary also writes "both" again every few seconds, to notice a witness that can only read.
 //
@@ -41,15 +44,22 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/value/protocol_version.h"
 
 namespace lamppost::kv {
+
+// Returns the text of a record that names these stores.
+std::string EncodeWitnessRecord(const ProtocolVersion& own, std::vector<std::string> stores);
+// Returns the stores that a record names, or nothing if its version is unknown.
+std::optional<std::vector<std::string>> DecodeWitnessRecord(const ProtocolVersion& own,
+                                                            absl::string_view record);
 
 // Reads or writes the cluster's record. A new call makes the answer to the previous one obsolete. Calls and
 // answers may be lost or delayed without limit.
 struct WitnessCall {
   uint64_t id = 0;
   uint64_t cluster_id = 0;                   // The witness has one record for each.
-  std::optional<std::string> record = {};    // The text to write, possibly empty. Unset: the call reads.
+  std::optional<std::string> record = {};    // The text to write. Unset: the call reads.
   std::optional<Timestamp> if_version = {};  // For a write. Unset: only if the record is absent.
   // Those of the two nodes, in any order, or none. A read also asks whether they are registered.
   std::vector<std::string> addresses = {};
@@ -126,6 +136,7 @@ class Witness {
   void Pause();
   void Fail(absl::string_view error);
   void OnRead(const WitnessAnswer& answer);
+  void OnUnknownRecord();
   void OnWritten();
   void NoteClaimResult();
   bool IsOtherStore(const std::string& store) const;

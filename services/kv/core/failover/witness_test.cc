@@ -10,6 +10,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/failover/failover.h"
@@ -87,7 +88,8 @@ class WitnessTest : public testing::ReplicatorTest {
             .timeout_ms = timeout_of_b_ms_,
             .state = state,
             .version_vector = cluster_.replicator(1).version_vector(),
-            .receiver_address = "a:8000"};
+            .receiver_address = "a:8000",
+            .dialect = dialect_of_b_};
   }
 
   ElectionState StateOfB(Role role, const Origin& leader) const {
@@ -126,14 +128,18 @@ class WitnessTest : public testing::ReplicatorTest {
     if (!call_) return ADD_FAILURE() << "A does not read the record", std::nullopt;
     ++version_.counter;
     a_->Receive(WitnessAnswer{std::exchange(call_, std::nullopt)->id, absl::OkStatus(), kIncarnation,
-                              record ? std::make_optional(version_) : std::nullopt, record.value_or(""),
-                              is_registered_});
+                              record ? std::make_optional(version_) : std::nullopt,
+                              record ? absl::StrCat(record_version_, " ", *record) : "", is_registered_});
     Pass(100, of_b);
     return TakeWrite();
   }
   bool IsWriting() const { return call_ && (call_->record || call_->registers); }
+  // The record of the result has only the stores.
   std::optional<WitnessCall> TakeWrite() {
-    return IsWriting() ? std::exchange(call_, std::nullopt) : std::nullopt;
+    if (!IsWriting()) return std::nullopt;
+    if (call_->record)
+      call_->record = absl::StrJoin(DecodeWitnessRecord(kProtocolVersion, *call_->record).value(), " ");
+    return std::exchange(call_, std::nullopt);
   }
   void Accept(const std::optional<WitnessCall>& write,
               const std::optional<ElectionState>& of_b = std::nullopt) {
@@ -154,10 +160,51 @@ class WitnessTest : public testing::ReplicatorTest {
   std::unique_ptr<Failover> a_;
   std::optional<WitnessCall> call_;  // The latest one, until the test takes it.
   Timestamp version_ = {0, {"W", kIncarnation}};
-  std::optional<bool> is_registered_;  // What the reads find.
-  std::optional<uint64_t> echoed_ms_;  // Unset: B echoes A's latest heartbeat.
+  std::string record_version_ = ToWord(kProtocolVersion);  // Of the records that the reads find.
+  std::optional<bool> is_registered_;                      // What the reads find.
+  std::optional<uint64_t> echoed_ms_;                      // Unset: B echoes A's latest heartbeat.
+  Dialect dialect_of_b_;
   uint64_t timeout_of_b_ms_ = FailoverOptions().timeout_ms;
 };
+
+TEST_F(WitnessTest, RecordOfAnUnknownVersionGrantsNothingAndOnlyAForceOverwritesIt) {
+  ElectA();
+  record_version_ = "v98-99";
+  EXPECT_FALSE(Show(Both(), ReplicaB()));
+  Pass(500, ReplicaB());
+  EXPECT_FALSE(TakeWrite()) << "no release";
+  EXPECT_TRUE(absl::StrContains(Problem(), "incompatible release")) << Problem();
+  Pass(2200, std::nullopt);
+  for (const std::string& record : {Both(), OnlyA(), std::string()}) EXPECT_FALSE(Show(record)) << "no claim";
+  EXPECT_FALSE(Replies());
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(100, std::nullopt);
+  EXPECT_EQ(Show(Both()).value_or(WitnessCall()).record, OnlyA());
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, RecordOfAnUnknownVersionEndsAClaim) {
+  ElectA();
+  Pass(2200, std::nullopt);
+  Accept(Show(Both()));
+  ASSERT_TRUE(Replies());
+  record_version_ = "";
+  EXPECT_FALSE(Show(OnlyA()));
+  EXPECT_FALSE(Replies());
+}
+
+TEST_F(WitnessTest, ReplicaClaimsBesideAnIncompatiblePrimaryOnlyAfterItsLease) {
+  Pass(500, PrimaryB());
+  ASSERT_TRUE(a_->state().is_in_sync);
+  dialect_of_b_.unknown_value = "StoreLoss 7";
+  const uint64_t began_ms = cluster_.now_ms();
+  std::optional<WitnessCall> write;
+  for (int read = 0; read < 10 && !write; ++read) write = Show(Both(), PrimaryB());
+  EXPECT_GE(cluster_.now_ms() - began_ms, FailoverOptions().timeout_ms);
+  EXPECT_FALSE(Replies());
+  Accept(write, PrimaryB());
+  EXPECT_TRUE(Replies());
+}
 
 TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnections) {
   ElectA();

@@ -154,6 +154,7 @@ class LocalNode {
     message->boot_id = options_.boot_id;
     message->birth = state_.birth;
     message->fence = fence_;
+    message->dialect.protocol = options_.protocol;
   }
 
   const ReplicatorOptions& options_;

@@ -229,7 +229,7 @@ bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
   return record != nullptr && (record->state == MemberState::kRemoved || IsBarred(*record, birth));
 }
 
-// For a sender of this cluster that is neither this node nor removed:
+// For a compatible sender of this cluster that is neither this node nor removed:
 //
 // | peer with the sender's node id            | result                                   |
 // | none, and some peer is not identified yet | kUnknownMember                           |
@@ -242,6 +242,9 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
   if (message.cluster != options_.cluster || message.shape != options_.shape ||
       message.cluster_id.IsForeignTo(own_.cluster_id))
     return Refusal::kClusterMismatch;
+  const auto is_refused = [&](const Peer& peer) { return RefusesProcess(peer, message.boot_id); };
+  if (!message.dialect.IsReadableBy(options_.protocol) || absl::c_any_of(peers_, is_refused))
+    return Refusal::kIncompatible;
   if (!IsPlausible(sender, data_->version_vector())) return Refusal::kInvalid;
   if (sender.node_id == options_.node_id) {
     return message.boot_id == options_.boot_id ? Refusal::kSelf : Refusal::kDuplicateNodeId;
@@ -270,6 +273,35 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
       sender.incarnation != 0 &&
       sender.incarnation < data_->version_vector().NewestIncarnation(sender.node_id);
   return is_old_incarnation ? Refusal::kFenced : Refusal::kNone;
+}
+
+bool Membership::RefusesProcess(const Peer& peer, uint64_t boot_id) const {
+  return peer.IsIncompatible(boot_id) && group_->now_ms < peer.incompatibility()->refused_until_ms;
+}
+
+// A stray copy of a member must not disturb the process that answers at the member's address.
+void Membership::NoteUnreadable(const ProcessId& sender, const Dialect& dialect) {
+  for (Peer& peer : peers_) {
+    if (!IsIdentified(peer) || peer.node_id() != sender.node_id) continue;
+    if (!IsAnswering(peer) || peer.report().boot_id == sender.boot_id)
+      NoteIncompatible(&peer, sender.boot_id, dialect);
+  }
+}
+
+// Only an unreadable message prolongs this node's own refusal. Otherwise two nodes would refuse each other
+// for ever, each because the other one does.
+void Membership::NoteIncompatible(Peer* peer, uint64_t boot_id, const Dialect& dialect) {
+  Incompatibility next = {boot_id, ToString(Refusal::kIncompatible)};
+  if (!dialect.IsReadableBy(options_.protocol)) {
+    next.why = WhyUnreadable(dialect, options_.protocol);
+    next.refused_until_ms = group_->now_ms + options_.answer_fresh_ms;
+  } else if (RefusesProcess(*peer, boot_id)) {
+    next = *peer->incompatibility();
+  }
+  next.heard_ms = group_->now_ms;
+  if (!peer->incompatibility()) group_->Warn(absl::StrCat("cannot work with ", peer->name(), ": ", next.why));
+  if (peer->link().IsUp()) peer->mutable_link()->BecomeRefused(next.why);
+  peer->set_incompatibility(std::move(next));
 }
 
 // Right after a start, a member may be unknown for a moment, or its previous process may still be known.
@@ -457,11 +489,18 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
                      ", but this node's to ", own_.cluster_id.ToHex(),
                      "; check --peers, and see docs/pair/troubleshooting.md#the-nodes-reject-each-other"));
   }
+  const bool has_other_id = !peer->node_id().empty() && peer->node_id() != node_id;  // Is refused below.
+  const bool is_incompatible = !answer.dialect.IsReadableBy(options_.protocol) ||
+                               answer.refusal == Refusal::kIncompatible ||
+                               RefusesProcess(*peer, answer.boot_id);
+  if (is_incompatible && !has_other_id) {
+    NoteIncompatible(peer, answer.boot_id, answer.dialect);
+    return false;
+  }
   // Suppose that a member's address leads to a foreign node whose id is still provisional. It may know
   // another process with this node's id, or none. A member with a new disk would not say so.
   const bool denies = answer.refusal == Refusal::kDuplicateNodeId || answer.refusal == Refusal::kRemoved ||
                       answer.refusal == Refusal::kNotAMember;
-  const bool has_other_id = !peer->node_id().empty() && peer->node_id() != node_id;  // Is refused below.
   if (denies && !has_other_id && own_.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value)
     return refuse(ToString(answer.refusal));
   if (node_id == options_.node_id) {
@@ -700,7 +739,9 @@ absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Rem
     return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
                      absl::StrCat("unknown member ", node_id));
   }
-  if (removal == Removal::kIfAway && peer != nullptr && IsAnswering(*peer)) {
+  const bool is_heard = peer != nullptr && peer->incompatibility() &&
+                        group_->now_ms - peer->incompatibility()->heard_ms <= options_.answer_fresh_ms;
+  if (removal == Removal::kIfAway && peer != nullptr && (IsAnswering(*peer) || is_heard)) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
                      absl::StrCat("node ", node_id, " is responding: stop it first, or use force"));
   }

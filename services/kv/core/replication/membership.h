@@ -93,6 +93,9 @@ class Membership {
 
   // Validates the sender of a message: whether it is a member, and in which incarnation.
   Refusal CheckSender(const SyncMessage& message) const;
+  // Takes note of a request or heartbeat that this node cannot read, if the sender is a member. This node
+  // then refuses all messages of that process for a while, so that the process learns of it, too.
+  void NoteUnreadable(const ProcessId& sender, const Dialect& dialect);
   // Logs each rejected process once, if the rejection persists. Call it for accepted messages, too.
   void LogRejectedProcess(const SyncMessage& message, Refusal refusal);
   // Drops the entry of --peers that names this node, after a member has reached it at that address. It may be
@@ -201,6 +204,8 @@ class Membership {
   const Peer* FindMember(const std::string& node_id) const;
   bool IsRefused(const std::string& node_id, uint64_t birth) const;
   bool CheckIdentity(Peer* peer, const SyncAnswer& answer);
+  bool RefusesProcess(const Peer& peer, uint64_t boot_id) const;
+  void NoteIncompatible(Peer* peer, uint64_t boot_id, const Dialect& dialect);
   void NoteForeignSeed(const Peer& peer);
   const Peer* SettledPeerOfPair() const;
   void MeasureClockOffset(Peer* peer, uint64_t round_trip_ms);

@@ -1,5 +1,6 @@
 #include "services/kv/core/replication/messages.h"
 
+#include "absl/strings/str_cat.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -26,6 +27,19 @@ uint64_t MemoryBytesOf(absl::Span<const KeyedVersion> entries) {
 const std::vector<KeyedVersion>& EntriesOf(const SyncMessage& message) {
   static const std::vector<KeyedVersion> kNothing;
   return message.entries ? *message.entries : kNothing;
+}
+
+std::string WhyUnreadable(const Dialect& dialect, const ProtocolVersion& own) {
+  const ProtocolVersion& peer = dialect.protocol;
+  if (own.WorksWith(peer))
+    return absl::StrCat("the peer is newer, and sends the unknown ", dialect.unknown_value,
+                        "; upgrade this node");
+  if (peer.current < own.oldest) {
+    return absl::StrCat("the peer is too old: it speaks protocol version ", peer.current,
+                        ", but this node needs at least ", own.oldest, "; upgrade the peer");
+  }
+  return absl::StrCat("the peer is too new: it needs at least protocol version ", peer.oldest,
+                      ", but this node speaks ", own.current, "; upgrade this node");
 }
 
 const char* ToString(Refusal refusal) {
@@ -61,6 +75,8 @@ const char* ToString(Refusal refusal) {
       return "the peer reaches another process at this node's address";
     case Refusal::kOtherFence:
       return "only one of the two nodes knows of the latest election of a primary";
+    case Refusal::kIncompatible:
+      return "the peer is older, and cannot read the messages of this node; upgrade the peer";
   }
   return "unknown";
 }

@@ -17,6 +17,7 @@
 #include "services/clock/clock.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/content_hash.h"
+#include "services/kv/core/value/protocol_version.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 
@@ -56,6 +57,20 @@ struct ProcessId {
 using VectorClock = std::map<ProcessId, uint64_t>;
 inline constexpr size_t kVectorEntriesMax = 1024;
 using Trace = std::shared_ptr<const VectorClock>;
+
+// Tells whether the receiver can read a message. If it cannot, only the sequence and the fields that
+// identify the sender count.
+struct Dialect {
+  ProtocolVersion protocol = kProtocolVersion;  // Of the sender.
+  std::string unknown_value =
+      {};  // For people: an enum value that the receiver does not know. Usually empty.
+
+  bool IsReadableBy(const ProtocolVersion& own) const {
+    return own.WorksWith(protocol) && unknown_value.empty();
+  }
+};
+// For people: why a node refuses the peer, and what to do. REQUIRES: !dialect.IsReadableBy(own).
+std::string WhyUnreadable(const Dialect& dialect, const ProtocolVersion& own);
 
 // A message of the replication protocol. If the receiver's version vector covers `from`, it covers `to` once
 // all entries up to the `last` message are durable. A message with receiver_incarnation 0 is a greeting,
@@ -99,6 +114,7 @@ struct SyncMessage {
   // previous message with only requests; 0: there is none.
   uint64_t requests_after = 0;
   VersionVector client_writes;  // With `last`: as in the sender's DataState. A push has only one entry.
+  Dialect dialect;
 
   bool HasOnlyRequests() const { return requests != nullptr && !last; }
   // Whether it only asks for an answer. It has no data, so any incarnation of the receiver accepts it.
@@ -129,6 +145,7 @@ enum class Refusal {
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
   kNotAMember,    // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
   kOtherFence,    // Only one of the two nodes knows of the latest election; see Replicator::SetFence.
+  kIncompatible,  // The receiver cannot read this or a recent message of the sender; see Dialect.
 };
 
 // For people: how a node returns with a new disk.
@@ -172,6 +189,7 @@ struct SyncAnswer : NodeReport {
   uint64_t sequence = 0;
   // If requested; matches this version vector exactly.
   std::optional<std::array<Hash128, ContentHash::kBuckets>> buckets;
+  Dialect dialect;
 };
 
 // Outputs of a replicator. CommitPipeline decides when they leave.

@@ -35,6 +35,7 @@ void Peer::Retire(std::string why) {
   incarnation_ = 0;
   has_answered_ = false;
   report_ = NodeReport();
+  incompatibility_.reset();
 }
 
 void Peer::Reinstate() {
@@ -61,6 +62,7 @@ void Peer::RecordAnswer(const SyncAnswer& answer, uint64_t now_ms) {
   has_answered_ = true;
   last_answer_ms_ = now_ms;
   last_refusal_ = answer.refusal;
+  incompatibility_.reset();
   report_ = answer;
   report_.unix_ms = std::min(report_.unix_ms, kUnixMsMax);
 }

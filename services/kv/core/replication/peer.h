@@ -37,6 +37,15 @@ class ClockOffset {
 // that is not kOut.
 enum class FollowerState { kOut, kJoining, kInSync };
 
+// A process of a peer that runs, but cannot work with this node: one cannot read the other's messages.
+struct Incompatibility {
+  uint64_t boot_id = 0;
+  std::string why;        // For people.
+  uint64_t heard_ms = 0;  // The latest sign of it.
+  // Until then, this node also refuses the readable messages of the process. 0: only the peer refuses.
+  uint64_t refused_until_ms = 0;
+};
+
 class Peer {
  public:
   // A seed: an address from --peers. Its first answer identifies it.
@@ -78,6 +87,13 @@ class Peer {
   void RecordAnswer(const SyncAnswer& answer, uint64_t now_ms);
   // Forgets which process has answered, so that Membership::CheckSender rejects its messages.
   void ForgetProcess() { report_.boot_id = 0; }
+
+  // Set from Membership::NoteIncompatible until the next answer that counts.
+  const std::optional<Incompatibility>& incompatibility() const { return incompatibility_; }
+  void set_incompatibility(Incompatibility incompatibility) { incompatibility_ = std::move(incompatibility); }
+  bool IsIncompatible(uint64_t boot_id) const {
+    return incompatibility_ && incompatibility_->boot_id == boot_id;
+  }
 
   // The peer cannot answer while a large message is on its way, but it confirms the frames.
   void RecordReceipt(uint64_t frame, uint64_t now_ms);
@@ -130,6 +146,7 @@ class Peer {
   std::optional<uint64_t> absent_since_ms_;
   bool is_given_up_ = false;  // Only while it is absent.
   std::string memory_problem_;
+  std::optional<Incompatibility> incompatibility_;
   Refusal last_refusal_ = Refusal::kNone;
   FollowerState follower_state_ = FollowerState::kOut;
   ClockOffset clock_offset_;

@@ -465,6 +465,8 @@ void Replicator::Receive(LinkId link, const SyncMessage& message) {
   writer_.EndEvent();
   const std::string& sender = message.clock.origin.node_id;
   Refusal refusal = members_.CheckSender(message);
+  if (refusal == Refusal::kIncompatible && !message.dialect.IsReadableBy(options_.protocol))
+    members_.NoteUnreadable({sender, message.boot_id}, message.dialect);
   if (refusal == Refusal::kDuplicateNodeId) receiver_.OnProcessRejected(sender, message.boot_id);
   if (refusal == Refusal::kNone) refusal = receiver_.CheckLink(link, sender, message.boot_id);
   members_.LogRejectedProcess(message, refusal);

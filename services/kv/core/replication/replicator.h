@@ -104,6 +104,10 @@ class Replicator {
   void LinkUp(PeerIndex peer) { sender_.LinkUp(peer); }
   void LinkDown(PeerIndex peer, std::string why) { sender_.LinkDown(peer, std::move(why)); }
   void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer);
+  // For a heartbeat; see Membership::NoteUnreadable.
+  void NoteUnreadable(const ProcessId& sender, const Dialect& dialect) {
+    members_.NoteUnreadable(sender, dialect);
+  }
   // The peer has confirmed this frame of a large message. The frames of each message count from 1, and not
   // all of them need to be reported.
   void ReceiveReceipt(PeerIndex peer, uint64_t frame) {

@@ -10,6 +10,7 @@
 
 #include "services/kv/core/replication/eviction_options.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/value/protocol_version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
@@ -97,6 +98,7 @@ struct ReplicatorOptions {
   uint64_t tombstone_retention_ms = 0;
   // Beyond this number, the oldest tombstones are collected as soon as every member has them.
   uint64_t tombstones_max = 200000;
+  ProtocolVersion protocol = kProtocolVersion;
 };
 
 }  // namespace lamppost::kv

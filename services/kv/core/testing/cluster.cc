@@ -48,6 +48,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   options.node_id = node.spec.node_id;
   options.cluster = node.spec.cluster;
   options.shape = node.spec.shape;
+  options.protocol = node.spec.protocol;
   options.peer_addresses = node.spec.peers;
   options.clock = node.clock;
   options.boot_id = SplitMix64(&random_);

@@ -36,6 +36,7 @@ struct NodeSpec {
   std::string cluster = "test";
   std::vector<std::string> peers;
   Shape shape = Shape::kCluster;  // A pair has no Failover here, unless the test opens one.
+  ProtocolVersion protocol = kProtocolVersion;
 };
 
 // The settings that all nodes share.

@@ -183,7 +183,8 @@ class Arrival final : public Channel {
     if (IsReused() && inbound_.stream->IsOutdated()) return Close();
     const Options& options = port_->hub()->options;
     std::optional<Preamble> preamble = Preamble::Parse(std::exchange(input_, {}));
-    if (!preamble) return CloseForLimit("the preamble of its tunnel is malformed");
+    if (!preamble)
+      return CloseForLimit("the preamble of its tunnel is malformed, or of an incompatible release");
     const bool is_verified = inbound_.stream->is_encrypted();
     if (is_verified && CertifiedSender() != preamble->sender)
       return CloseForLimit("a tunnel needs the certificate of the node that opens it");

@@ -31,8 +31,7 @@ using RawAdminService = v1::AdminService::WithRawCallbackMethod_ListMembers<
                                 v1::AdminService::WithRawCallbackMethod_Trace<
                                     v1::AdminService::WithRawCallbackMethod_Snapshot<
                                         v1::AdminService::WithRawCallbackMethod_HandOver<
-                                            v1::AdminService::WithRawCallbackMethod_Rescue<
-                                                v1::AdminService::Service>>>>>>>>>>>>>;
+                                            v1::AdminService::Service>>>>>>>>>>>>;
 
 class AdminServiceImpl : public RawAdminService {
  public:
@@ -54,7 +53,6 @@ class AdminServiceImpl : public RawAdminService {
   grpc::ServerUnaryReactor* AddMember(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* RemoveMember(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* HandOver(Context* context, const Bytes* in, Bytes* out) override;
-  grpc::ServerUnaryReactor* Rescue(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* ListConflicts(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Explain(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* ResolveConflict(Context* context, const Bytes* in, Bytes* out) override;

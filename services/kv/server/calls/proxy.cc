@@ -16,14 +16,17 @@
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/protocol_version.h"
 #include "services/kv/driver/driver.h"
 
 namespace lamppost::kv {
 namespace {
 
-// The metadata of a forwarded call: the replica's timestamp, and ClusterId::final_value in decimal.
+// The metadata of a forwarded call: the replica's timestamp, ClusterId::final_value in decimal, and the
+// protocol version as a word.
 constexpr char kForwardedKey[] = "lamppost-forwarded-bin";
 constexpr char kClusterIdKey[] = "lamppost-cluster-id";
+constexpr char kProtocolKey[] = "lamppost-protocol";
 // gRPC sets the first key in each further attempt (gRFC A6). Applications must not send keys with its prefix,
 // so a forwarded call has the second one.
 constexpr char kPreviousAttemptsKey[] = "grpc-previous-rpc-attempts";
@@ -122,6 +125,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     call_context_->ShowClock(&timestamp);
     primary_context_->AddMetadata(kForwardedKey, timestamp.SerializeAsString());
     primary_context_->AddMetadata(kClusterIdKey, absl::StrCat(slot_.cluster_id));
+    primary_context_->AddMetadata(kProtocolKey, ToWord(kProtocolVersion));
     if (!method_.only_reads && IsRepeated(*context_)) primary_context_->AddMetadata(kRepeatedKey, "1");
     return absl::OkStatus();
   }
@@ -492,6 +496,8 @@ bool Proxy::RunsHere(const Context& context) const {
   if (!forwarded) return !is_replica_;
   clock::v1::Timestamp sender;
   if (!sender.ParseFromString(*forwarded)) return false;
+  const std::string protocol = security::MetadataOf(context, kProtocolKey).value_or("");
+  if (!kProtocolVersion.WorksWith(ParseProtocolVersion(protocol))) return false;
   const std::optional<std::string> cluster_id = security::MetadataOf(context, kClusterIdKey);
   absl::MutexLock lock(&mutex_);
   const bool is_of_this_pair =

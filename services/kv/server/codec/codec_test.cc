@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/server/codec/sync_codec.h"
@@ -272,7 +272,7 @@ TEST(TraceCodecTest, MapsEveryEventAndMessageKind) {
 TEST(TraceCodecTest, EncodesTheVectorClockInMessages) {
   SyncMessage message;
   message.clock = {5, {"A", 1}};
-  v1::SyncRequest request;
+  internal::v1::SyncRequest request;
   ASSERT_TRUE(request.ParseFromString(EncodeEnvelope(message, "")));
   EXPECT_EQ(request.trace_size(), 0) << "a node that is not traced must not send a vector clock";
   EXPECT_EQ(DecodeSync(EncodeEnvelope(message, "")).value().trace, nullptr);

@@ -12,25 +12,35 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/protocol_codec.h"
 
 namespace lamppost::kv {
 namespace {
 
-static_assert(static_cast<int>(Role::kWaiting) == v1::FAILOVER_ROLE_UNSPECIFIED);
-static_assert(static_cast<int>(Role::kReplica) == v1::FailoverRole_MAX);
-static_assert(static_cast<int>(Loss::kNone) == v1::STORE_LOSS_UNSPECIFIED);
-static_assert(static_cast<int>(Loss::kBothStores) == v1::StoreLoss_MAX);
-static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::ServiceLevel_MAX);
+static_assert(static_cast<int>(Role::kWaiting) == internal::v1::FAILOVER_ROLE_UNSPECIFIED);
+static_assert(static_cast<int>(Role::kReplica) == internal::v1::FailoverRole_MAX);
+static_assert(static_cast<int>(Loss::kNone) == internal::v1::STORE_LOSS_UNSPECIFIED);
+static_assert(static_cast<int>(Loss::kBothStores) == internal::v1::StoreLoss_MAX);
+static_assert(static_cast<int>(ServiceLevel::kNormal) == internal::v1::ServiceLevel_MAX);
+
+Dialect DialectOf(const internal::v1::HeartbeatRequest& message) {
+  Dialect dialect = {FromProto(message.protocol())};
+  if (!internal::v1::ServiceLevel_IsValid(message.service_level()))
+    dialect.unknown_value = NameUnknown(message.service_level());
+  if (!internal::v1::StoreLoss_IsValid(message.loss())) dialect.unknown_value = NameUnknown(message.loss());
+  if (!internal::v1::FailoverRole_IsValid(message.role()))
+    dialect.unknown_value = NameUnknown(message.role());
+  return dialect;
+}
 
 // Returns the part of the message that is invalid, or null.
-const char* FlawOf(const v1::HeartbeatRequest& message) {
+const char* FlawOf(const internal::v1::HeartbeatRequest& message) {
   constexpr int kEntriesMax = 10000;
   constexpr uint64_t kNumberMax = uint64_t{1} << 62;  // The receiver adds to times and epochs.
   constexpr uint64_t kClaimsMax = uint64_t{1} << 30;  // They are the upper half of a fence.
   constexpr size_t kUrlBytesMax = 1024;
   const auto is_node = [](const clock::v1::Origin& node) { return CheckNodeId(node.node_id()).ok(); };
   const auto is_entry = [&](const clock::v1::VersionVectorEntry& entry) { return is_node(entry.origin()); };
-  if (!CheckNodeId(message.clock().node_id()).ok() || !CheckCluster(message.cluster()).ok()) return "sender";
   if (std::max({message.sent_ms(), message.heard_ms(), message.lease_ms()}) > kNumberMax) return "time";
   if (message.timeout_ms() > FailoverOptions::kTimeoutMaxMs) return "timeout";
   if (message.fence() == 0 || message.fence() > kNumberMax) return "fence";
@@ -40,10 +50,7 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
   };
   if (!is_url(message.witness_url())) return "witness";
   if (!is_url(message.receiver_address())) return "address";
-  if (!v1::FailoverRole_IsValid(message.role())) return "role";
-  if (!v1::ServiceLevel_IsValid(message.service_level())) return "service level";
-  if (!v1::StoreLoss_IsValid(message.loss())) return "loss";
-  const bool needs_leader = message.role() != v1::FAILOVER_ROLE_UNSPECIFIED;
+  const bool needs_leader = message.role() != internal::v1::FAILOVER_ROLE_UNSPECIFIED;
   if ((needs_leader || message.has_leader()) && !is_node(message.leader())) return "leader";
   if (!message.successor().empty() && !CheckNodeId(message.successor()).ok()) return "successor";
   const auto& in_sync = message.epoch_in_sync();
@@ -64,10 +71,11 @@ const char* FlawOf(const v1::HeartbeatRequest& message) {
 
 }  // namespace
 
-void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
+void ToProto(const Heartbeat& heartbeat, internal::v1::HeartbeatRequest* message) {
   lamppost::ToProto(Timestamp{0, heartbeat.sender}, message->mutable_clock());
   message->set_cluster(heartbeat.cluster);
   message->set_cluster_id(heartbeat.cluster_id);
+  ToProto(heartbeat.dialect.protocol, message->mutable_protocol());
   message->set_busy(heartbeat.is_busy);
   message->set_receiver_address(heartbeat.receiver_address);
   message->set_boot_id(heartbeat.boot_id);
@@ -81,13 +89,13 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   ToProto(heartbeat.partial_writes, message->mutable_partial_writes());
   ToProto(heartbeat.accepted_parts, message->mutable_accepted_parts());
   const ElectionState& state = heartbeat.state;
-  message->set_role(static_cast<v1::FailoverRole>(state.role));
+  message->set_role(static_cast<internal::v1::FailoverRole>(state.role));
   if (!state.leader.node_id.empty()) lamppost::ToProto(state.leader, message->mutable_leader());
   message->set_epoch(state.epoch.number);
   if (!state.epoch.in_sync.empty()) lamppost::ToProto(state.epoch.primary, message->mutable_epoch_primary());
   for (const Origin& node : state.epoch.in_sync) lamppost::ToProto(node, message->add_epoch_in_sync());
   message->set_fence(state.fence);
-  message->set_service_level(static_cast<v1::ServiceLevel>(state.service_level));
+  message->set_service_level(static_cast<internal::v1::ServiceLevel>(state.service_level));
   message->set_in_sync(state.is_in_sync);
   message->set_stopping(state.is_stopping);
   message->set_successor(state.successor);
@@ -97,20 +105,24 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_witness_incarnation(state.witness.incarnation);
   message->set_new_store(state.is_store_new);
   message->set_blank_store(state.is_store_blank);
-  message->set_loss(static_cast<v1::StoreLoss>(state.loss));
+  message->set_loss(static_cast<internal::v1::StoreLoss>(state.loss));
 }
 
-absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
-  if (const char* const flaw = FlawOf(message))
-    return InvalidInput(reasons::kMessageInvalid, absl::StrCat("a heartbeat has an invalid ", flaw));
+absl::StatusOr<Heartbeat> FromProto(const internal::v1::HeartbeatRequest& message) {
+  if (!CheckNodeId(message.clock().node_id()).ok() || !CheckCluster(message.cluster()).ok())
+    return InvalidInput(reasons::kMessageInvalid, "a heartbeat has an invalid sender");
   Heartbeat heartbeat;
   heartbeat.sender = lamppost::FromProto(message.clock()).origin;
   heartbeat.cluster = message.cluster();
   heartbeat.cluster_id = message.cluster_id();
-  heartbeat.is_busy = message.busy();
-  heartbeat.receiver_address = message.receiver_address();
   heartbeat.boot_id = message.boot_id();
   heartbeat.sequence = message.sequence();
+  heartbeat.dialect = DialectOf(message);
+  if (!heartbeat.dialect.IsReadableBy(kProtocolVersion)) return heartbeat;
+  if (const char* const flaw = FlawOf(message))
+    return InvalidInput(reasons::kMessageInvalid, absl::StrCat("a heartbeat has an invalid ", flaw));
+  heartbeat.is_busy = message.busy();
+  heartbeat.receiver_address = message.receiver_address();
   heartbeat.sent_ms = message.sent_ms();
   heartbeat.heard = {message.heard_boot_id(), message.heard_ms()};
   heartbeat.lease_ms = message.lease_ms();

@@ -44,9 +44,9 @@ Heartbeat SampleHeartbeat() {
 
 TEST(HeartbeatCodecTest, KeepsEveryField) {
   const Heartbeat sent = SampleHeartbeat();
-  v1::HeartbeatRequest message;
+  internal::v1::HeartbeatRequest message;
   ToProto(sent, &message);
-  EXPECT_EQ(message.role(), v1::FAILOVER_ROLE_REPLICA);
+  EXPECT_EQ(message.role(), internal::v1::FAILOVER_ROLE_REPLICA);
   const absl::StatusOr<Heartbeat> got = FromProto(message);
   ASSERT_TRUE(got.ok()) << got.status();
   EXPECT_EQ(got->sender, sent.sender);
@@ -68,15 +68,37 @@ TEST(HeartbeatCodecTest, AcceptsANodeThatHasJustStarted) {
   Heartbeat sent;
   sent.sender = {"A", 0};
   sent.cluster = "test";
-  v1::HeartbeatRequest message;
+  internal::v1::HeartbeatRequest message;
   ToProto(sent, &message);
   const absl::StatusOr<Heartbeat> got = FromProto(message);
   ASSERT_TRUE(got.ok()) << got.status();
   EXPECT_TRUE(got->state == ElectionState());
 }
 
+TEST(HeartbeatCodecTest, KeepsOnlyTheSenderOfAnUnreadableHeartbeat) {
+  using Message = internal::v1::HeartbeatRequest;
+  const std::vector<std::function<void(Message*)>> changes = {
+      [](Message* m) { m->set_role(static_cast<internal::v1::FailoverRole>(7)); },
+      [](Message* m) { m->set_loss(static_cast<internal::v1::StoreLoss>(7)); },
+      [](Message* m) { m->set_service_level(static_cast<internal::v1::ServiceLevel>(-1)); },
+      [](Message* m) { m->mutable_protocol()->set_oldest(99); },
+      [](Message* m) { m->clear_protocol(); },
+  };
+  for (size_t i = 0; i < changes.size(); ++i) {
+    Message message;
+    ToProto(SampleHeartbeat(), &message);
+    message.set_fence(0);  // Another release may have other rules.
+    changes[i](&message);
+    const absl::StatusOr<Heartbeat> got = FromProto(message);
+    ASSERT_TRUE(got.ok()) << i;
+    EXPECT_FALSE(got->dialect.IsReadableBy(kProtocolVersion)) << i;
+    EXPECT_EQ(got->boot_id, 3u);
+    EXPECT_TRUE(got->state == ElectionState());
+  }
+}
+
 TEST(HeartbeatCodecTest, RejectsImpossibleFields) {
-  using Message = v1::HeartbeatRequest;
+  using Message = internal::v1::HeartbeatRequest;
   const std::vector<std::function<void(Message*)>> flaws = {
       [](Message* m) { m->clear_clock(); },
       [](Message* m) { m->set_cluster("a b"); },
@@ -88,8 +110,6 @@ TEST(HeartbeatCodecTest, RejectsImpossibleFields) {
       [](Message* m) { m->set_claims(UINT64_MAX); },
       [](Message* m) { m->set_witness_url("\n"); },
       [](Message* m) { m->set_receiver_address("\n"); },
-      [](Message* m) { m->set_role(static_cast<v1::FailoverRole>(7)); },
-      [](Message* m) { m->set_service_level(static_cast<v1::ServiceLevel>(4)); },
       [](Message* m) { m->clear_leader(); },
       [](Message* m) { m->set_successor("\n"); },
       [](Message* m) { m->clear_epoch_primary(); },

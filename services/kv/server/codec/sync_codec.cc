@@ -9,13 +9,14 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "google/protobuf/arena.h"
-#include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/protocol_codec.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -90,17 +91,19 @@ bool HasTooMany(std::initializer_list<const VersionVectorField*> fields) {
 }
 
 // The kinds of values have the same order in core and protocol.
-static_assert(v1::VERSION_KIND_TEXT + static_cast<int>(Value::Kind::kStream) == v1::VERSION_KIND_STREAM);
+static_assert(internal::v1::VERSION_KIND_TEXT + static_cast<int>(Value::Kind::kStream) ==
+              internal::v1::VERSION_KIND_STREAM);
 
-v1::VersionKind KindOf(const Version& version) {
-  if (version.IsTombstone()) return v1::VERSION_KIND_TOMBSTONE;
-  return static_cast<v1::VersionKind>(v1::VERSION_KIND_TEXT + static_cast<int>(version.value->kind));
+internal::v1::VersionKind KindOf(const Version& version) {
+  if (version.IsTombstone()) return internal::v1::VERSION_KIND_TOMBSTONE;
+  return static_cast<internal::v1::VersionKind>(internal::v1::VERSION_KIND_TEXT +
+                                                static_cast<int>(version.value->kind));
 }
 
 // Adds entries to a request. Consecutive entries share an event where they can.
 class EventWriter {
  public:
-  explicit EventWriter(v1::SyncRequest* message) : message_(message) {}
+  explicit EventWriter(internal::v1::SyncRequest* message) : message_(message) {}
 
   // The entry must outlive the writer.
   void Add(const KeyedVersion& entry) {
@@ -109,7 +112,7 @@ class EventWriter {
                            previous_->causal_context == version.causal_context &&
                            previous_->request == version.request;
     if (!continues) BeginEvent(version);
-    v1::Change* const change = event_->add_changes();
+    internal::v1::Change* const change = event_->add_changes();
     change->set_key(entry.key);
     change->set_kind(KindOf(version));
     if (version.value) change->set_value(version.value->bytes);
@@ -161,8 +164,8 @@ class EventWriter {
     return last_index_;
   }
 
-  v1::SyncRequest* const message_;
-  v1::Event* event_ = nullptr;
+  internal::v1::SyncRequest* const message_;
+  internal::v1::Event* event_ = nullptr;
   const Version* previous_ = nullptr;  // The first version of event_.
   std::vector<const Origin*> origins_;
   absl::flat_hash_map<Origin, size_t> indexes_;  // Only for lookups; the order is never used.
@@ -172,28 +175,30 @@ class EventWriter {
   std::vector<uint64_t> known_;
 };
 
-// Moves the key and the value out of the change.
-absl::Status TakeChange(v1::Change* change, KeyedVersion* entry) {
+// Moves the key and the value out of the change. unknown_value: as in Dialect.
+absl::Status TakeChange(internal::v1::Change* change, KeyedVersion* entry, std::string* unknown_value) {
   Version& version = entry->version;
   switch (change->kind()) {
-    case v1::VERSION_KIND_TOMBSTONE:
+    case internal::v1::VERSION_KIND_TOMBSTONE:
       if (change->expires_unix_ms() != 0) return Invalid("a tombstone has an expiry time");
       break;
-    case v1::VERSION_KIND_TEXT:
-    case v1::VERSION_KIND_DATA:
-    case v1::VERSION_KIND_MAP:
-    case v1::VERSION_KIND_SET:
-    case v1::VERSION_KIND_LIST:
-    case v1::VERSION_KIND_SORTED_SET:
-    case v1::VERSION_KIND_STREAM:
-      version.value = Value{static_cast<Value::Kind>(change->kind() - v1::VERSION_KIND_TEXT),
+    case internal::v1::VERSION_KIND_TEXT:
+    case internal::v1::VERSION_KIND_DATA:
+    case internal::v1::VERSION_KIND_MAP:
+    case internal::v1::VERSION_KIND_SET:
+    case internal::v1::VERSION_KIND_LIST:
+    case internal::v1::VERSION_KIND_SORTED_SET:
+    case internal::v1::VERSION_KIND_STREAM:
+      version.value = Value{static_cast<Value::Kind>(change->kind() - internal::v1::VERSION_KIND_TEXT),
                             std::move(*change->mutable_value())};
       // The value would be returned to clients, and gRPC does not send invalid UTF-8.
       if (version.IsHeader() ? !version.value->bytes.empty() : !IsWellFormed(*version.value))
         return Invalid("a text is not UTF-8, or a header has a value");
       break;
+    case internal::v1::VERSION_KIND_UNSPECIFIED:
+      return Invalid("a version has no kind");
     default:
-      return Invalid("a version has an unknown kind");
+      *unknown_value = NameUnknown(change->kind());
   }
   if (version.value && change->replaces_expired())
     return Invalid("a version with a value is marked as expired");
@@ -221,11 +226,12 @@ class EventReader {
   }
 
   // Moves the keys and values out of the event.
-  absl::Status Take(v1::Event* event, std::vector<KeyedVersion>* entries) {
+  absl::Status Take(internal::v1::Event* event, std::vector<KeyedVersion>* entries,
+                    std::string* unknown_value) {
     if (event->origin() >= origins_.size()) return UnlistedOrigin();
     const absl::StatusOr<CausalContext> context = NextContext(*event);
     if (!context.ok()) return context.status();
-    for (v1::Change& change : *event->mutable_changes()) {
+    for (internal::v1::Change& change : *event->mutable_changes()) {
       Version& version = entries->emplace_back().version;
       version.timestamp.counter = event->counter();
       version.timestamp.origin = origins_[event->origin()];
@@ -236,7 +242,8 @@ class EventReader {
             event->request_id(), event->request_fingerprint(),
             event->replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent};
       }
-      if (absl::Status status = TakeChange(&change, &entries->back()); !status.ok()) return status;
+      if (absl::Status status = TakeChange(&change, &entries->back(), unknown_value); !status.ok())
+        return status;
     }
     return absl::OkStatus();
   }
@@ -247,7 +254,7 @@ class EventReader {
   }
   static absl::Status ImpossibleContext() { return Invalid("an event has an impossible causal context"); }
 
-  absl::StatusOr<CausalContext> NextContext(const v1::Event& event) {
+  absl::StatusOr<CausalContext> NextContext(const internal::v1::Event& event) {
     if (event.context_origins_size() != event.context_lags_size()) return ImpossibleContext();
     for (int i = 0; i < event.context_origins_size(); ++i) {
       if (event.context_origins(i) >= origins_.size()) return UnlistedOrigin();
@@ -273,14 +280,15 @@ class EventReader {
 };
 
 // Appends them.
-absl::Status TakeEntries(v1::SyncRequest* message, std::vector<KeyedVersion>* entries) {
+absl::Status TakeEntries(internal::v1::SyncRequest* message, std::vector<KeyedVersion>* entries,
+                         std::string* unknown_value) {
   if (message->origins_size() > kOriginsMax) return TooManyOrigins();
   // Each version gets its own copy of these ids, so long ones would multiply the size of the message.
   for (const clock::v1::Origin& origin : message->origins()) {
     if (origin.node_id().size() > kNodeIdBytesMax) return Invalid("a node id is too long");
   }
   uint64_t count = 0;
-  for (const v1::Event& event : message->events()) {
+  for (const internal::v1::Event& event : message->events()) {
     if (event.request_id().size() > kRequestIdBytesMax) return Invalid("a request id is too long");
     count += event.changes_size();
   }
@@ -291,14 +299,14 @@ absl::Status TakeEntries(v1::SyncRequest* message, std::vector<KeyedVersion>* en
   EventReader reader(message->origins());
   if (reader.HasRepeatedOrigins()) return Invalid("a message lists an origin twice");
   entries->reserve(entries->size() + count);
-  for (v1::Event& event : *message->mutable_events()) {
-    if (absl::Status status = reader.Take(&event, entries); !status.ok()) return status;
+  for (internal::v1::Event& event : *message->mutable_events()) {
+    if (absl::Status status = reader.Take(&event, entries, unknown_value); !status.ok()) return status;
   }
   return absl::OkStatus();
 }
 
-void AddRequest(const RequestRecord& request, v1::SyncRequest* message) {
-  v1::RequestResult* const result = message->add_requests();
+void AddRequest(const RequestRecord& request, internal::v1::SyncRequest* message) {
+  internal::v1::RequestResult* const result = message->add_requests();
   result->set_request_id(request.tag.id);
   result->set_request_fingerprint(request.tag.fingerprint);
   result->set_replaced_value(request.tag.before == RequestTag::Before::kPresent);
@@ -306,18 +314,21 @@ void AddRequest(const RequestRecord& request, v1::SyncRequest* message) {
   if (request.sum) result->set_sum(*request.sum);
   result->set_added(request.added);
   result->set_removed(request.removed);
-  result->set_outcome(static_cast<v1::RequestOutcome>(request.outcome));
+  result->set_outcome(static_cast<internal::v1::RequestOutcome>(request.outcome));
   result->set_key_fingerprint(request.key_fingerprint);
 }
 
-absl::StatusOr<Requests> RequestsOf(const v1::SyncRequest& message) {
+absl::StatusOr<Requests> RequestsOf(const internal::v1::SyncRequest& message, std::string* unknown_value) {
   if (message.requests().empty()) return Requests();
   if (message.requests_size() * sizeof(RequestRecord) > kDecodedBytesMax)
     return Invalid("a message contains too many request ids");
   std::vector<RequestRecord> requests;
-  for (const v1::RequestResult& result : message.requests()) {
+  for (const internal::v1::RequestResult& result : message.requests()) {
     if (result.request_id().size() > kRequestIdBytesMax) return Invalid("a request id is too long");
-    if (!v1::RequestOutcome_IsValid(result.outcome())) return Invalid("a request id has an unknown outcome");
+    if (!internal::v1::RequestOutcome_IsValid(result.outcome())) {
+      *unknown_value = NameUnknown(result.outcome());
+      return Requests();
+    }
     const auto before = result.replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent;
     requests.push_back({.tag = {result.request_id(), result.request_fingerprint(), before},
                         .version = FromProto(result.version()),
@@ -331,8 +342,8 @@ absl::StatusOr<Requests> RequestsOf(const v1::SyncRequest& message) {
 }
 
 // The enumerators of core and protocol have the same numbers.
-static_assert(static_cast<int>(RequestRecord::kLastOutcome) == v1::RequestOutcome_MAX);
-static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::SERVICE_LEVEL_NORMAL);
+static_assert(static_cast<int>(RequestRecord::kLastOutcome) == internal::v1::RequestOutcome_MAX);
+static_assert(static_cast<int>(ServiceLevel::kNormal) == internal::v1::SERVICE_LEVEL_NORMAL);
 static_assert(static_cast<int>(Refusal::kGap) == v1::SYNC_REFUSAL_GAP);
 static_assert(static_cast<int>(Refusal::kOtherIncarnation) == v1::SYNC_REFUSAL_OTHER_INCARNATION);
 static_assert(static_cast<int>(Refusal::kFenced) == v1::SYNC_REFUSAL_FENCED);
@@ -348,10 +359,18 @@ static_assert(static_cast<int>(Refusal::kRemoved) == v1::SYNC_REFUSAL_REMOVED);
 static_assert(static_cast<int>(Refusal::kNotAMember) == v1::SYNC_REFUSAL_NOT_A_MEMBER);
 static_assert(static_cast<int>(Refusal::kOtherFence) == v1::SYNC_REFUSAL_OTHER_FENCE);
 static_assert(static_cast<int>(Refusal::kNotAtAddress) == v1::SYNC_REFUSAL_NOT_AT_ADDRESS);
+static_assert(static_cast<int>(Refusal::kIncompatible) == v1::SYNC_REFUSAL_INCOMPATIBLE);
 
-// Treats a refusal that this version does not know as kInvalid.
-Refusal RefusalFromProto(v1::SyncRefusal refusal) {
-  return v1::SyncRefusal_IsValid(refusal) ? static_cast<Refusal>(refusal) : Refusal::kInvalid;
+// Fills in the fields that all versions of the protocol share.
+template <typename Wire, typename Message>
+void TakeSender(const Wire& wire, Message* message) {
+  message->clock = FromProto(wire.clock());
+  message->cluster = wire.cluster();
+  message->cluster_id = ClusterIdOf(wire);
+  message->shape = wire.pair() ? Shape::kPair : Shape::kCluster;
+  message->boot_id = wire.boot_id();
+  message->sequence = wire.sequence();
+  message->dialect.protocol = FromProto(wire.protocol());
 }
 
 }  // namespace
@@ -367,38 +386,37 @@ uint64_t SyncChecksum(SyncDirection direction, absl::string_view first, absl::st
 
 absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::string_view bytes) {
   google::protobuf::Arena arena;
-  v1::SyncRequest& message = *NewMessage<v1::SyncRequest>(&arena);
+  internal::v1::SyncRequest& message = *NewMessage<internal::v1::SyncRequest>(&arena);
   if (absl::Status status = CheckAndParse(bytes, SyncDirection::kRequest, &message); !status.ok())
     return status;
   if (message.has_frame()) {
-    v1::Frame& frame = *message.mutable_frame();
+    internal::v1::Frame& frame = *message.mutable_frame();
     return SyncFrame{frame.versions(), frame.part_bytes(), std::move(*frame.mutable_data())};
   }
+  SyncMessage sync;
+  TakeSender(message, &sync);
+  if (!sync.dialect.IsReadableBy(kProtocolVersion)) return sync;
   if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark(), &message.key_gc_watermark(),
                   &message.client_writes()}))
     return TooManyOrigins();
-  SyncMessage sync;
-  sync.clock = FromProto(message.clock());
-  sync.cluster = message.cluster();
-  sync.cluster_id = ClusterIdOf(message);
-  sync.shape = message.pair() ? Shape::kPair : Shape::kCluster;
-  sync.boot_id = message.boot_id();
+  std::shared_ptr<std::vector<KeyedVersion>> entries;
+  if (message.events_size() > 0) {
+    entries = std::make_shared<std::vector<KeyedVersion>>();
+    if (absl::Status status = TakeEntries(&message, entries.get(), &sync.dialect.unknown_value); !status.ok())
+      return status;
+  }
+  absl::StatusOr<Requests> requests = RequestsOf(message, &sync.dialect.unknown_value);
+  if (!requests.ok()) return requests.status();
+  if (!sync.dialect.unknown_value.empty()) return sync;
   sync.receiver_incarnation = message.receiver_incarnation();
   sync.from = FromProto(message.from());
   sync.to = FromProto(message.to());
-  if (message.events_size() > 0) {
-    const auto entries = std::make_shared<std::vector<KeyedVersion>>();
-    if (absl::Status status = TakeEntries(&message, entries.get()); !status.ok()) return status;
-    sync.entries = entries;
-  }
-  absl::StatusOr<Requests> requests = RequestsOf(message);
-  if (!requests.ok()) return requests.status();
+  sync.entries = std::move(entries);
   sync.requests = *std::move(requests);
   sync.requests_after = message.requests_after();
   sync.last = message.last();
   sync.progress = message.progress();
   sync.after = message.after();
-  sync.sequence = message.sequence();
   sync.birth = message.birth();
   sync.fence = message.fence();
   if (message.has_full()) sync.full = KeyRange{message.full().start(), message.full().end()};
@@ -419,15 +437,17 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
   return Invalid("a frame has come before the sender was accepted");
 }
 
-absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries) {
+absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries,
+                           std::string* unknown_value) {
   google::protobuf::Arena arena;
-  v1::SyncRequest* const message = NewMessage<v1::SyncRequest>(&arena);
+  internal::v1::SyncRequest* const message = NewMessage<internal::v1::SyncRequest>(&arena);
   const bool is_parsed = message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  return is_parsed ? TakeEntries(message, entries) : Invalid("the entries of a message cannot be parsed");
+  return is_parsed ? TakeEntries(message, entries, unknown_value)
+                   : Invalid("the entries of a message cannot be parsed");
 }
 
 std::string EncodeFrame(const Timestamp& clock, SyncFrame frame) {
-  v1::SyncRequest message;
+  internal::v1::SyncRequest message;
   ToProto(clock, message.mutable_clock());
   message.mutable_frame()->set_versions(frame.versions);
   message.mutable_frame()->set_part_bytes(frame.part_bytes);
@@ -437,19 +457,20 @@ std::string EncodeFrame(const Timestamp& clock, SyncFrame frame) {
 
 std::string EncodeEntries(absl::Span<const KeyedVersion> entries) {
   google::protobuf::Arena arena;
-  v1::SyncRequest* const message = NewMessage<v1::SyncRequest>(&arena);
+  internal::v1::SyncRequest* const message = NewMessage<internal::v1::SyncRequest>(&arena);
   EventWriter writer(message);
   for (const KeyedVersion& entry : entries) writer.Add(entry);
   return message->SerializeAsString();
 }
 
 std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_bytes) {
-  v1::SyncRequest message;
+  internal::v1::SyncRequest message;
   ToProto(sync.clock, message.mutable_clock());
   message.set_cluster(sync.cluster);
   SetClusterId(sync.cluster_id, &message);
   message.set_pair(sync.shape == Shape::kPair);
   message.set_boot_id(sync.boot_id);
+  ToProto(sync.dialect.protocol, message.mutable_protocol());
   message.set_receiver_incarnation(sync.receiver_incarnation);
   ToProto(sync.from, message.mutable_from());
   ToProto(sync.to, message.mutable_to());
@@ -478,26 +499,26 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
 }
 
 absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_view bytes) {
-  v1::SyncResponse message;
+  internal::v1::SyncResponse message;
   if (absl::Status status = CheckAndParse(bytes, SyncDirection::kResponse, &message); !status.ok())
     return status;
   if (message.receipt()) return std::nullopt;
+  SyncAnswer answer;
+  TakeSender(message, &answer);
+  if (!internal::v1::ServiceLevel_IsValid(message.service_level()))
+    answer.dialect.unknown_value = NameUnknown(message.service_level());
+  if (!v1::SyncRefusal_IsValid(message.refusal()))
+    answer.dialect.unknown_value = NameUnknown(message.refusal());
+  if (!answer.dialect.IsReadableBy(kProtocolVersion)) return answer;
   if (HasTooMany({&message.version_vector(), &message.durable_version_vector(), &message.incoming(),
                   &message.progress()})) {
     return TooManyOrigins();
   }
-  SyncAnswer answer;
-  answer.clock = FromProto(message.clock());
-  answer.refusal = RefusalFromProto(message.refusal());
-  answer.cluster = message.cluster();
-  answer.cluster_id = ClusterIdOf(message);
-  answer.shape = message.pair() ? Shape::kPair : Shape::kCluster;
-  answer.boot_id = message.boot_id();
+  answer.refusal = static_cast<Refusal>(message.refusal());
   answer.version_vector = FromProto(message.version_vector());
   answer.durable_version_vector = FromProto(message.durable_version_vector());
   answer.incoming = FromProto(message.incoming());
   answer.progress = FromProto(message.progress());
-  answer.sequence = message.sequence();
   Decoder hash(message.content_hash());
   answer.content_hash.high = hash.BigEndian64();
   answer.content_hash.low = hash.BigEndian64();
@@ -507,8 +528,7 @@ absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(absl::string_vie
   answer.fence = message.fence();
   answer.unix_ms = message.unix_ms();
   answer.memory_bytes_max = message.memory_bytes_max();
-  if (v1::ServiceLevel_IsValid(message.service_level()))
-    answer.service_level = static_cast<ServiceLevel>(message.service_level());
+  answer.service_level = static_cast<ServiceLevel>(message.service_level());
   if (message.buckets().empty()) return answer;
   Decoder buckets(message.buckets());
   answer.buckets.emplace();
@@ -525,20 +545,21 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
 }
 
 std::string EncodeReceipt(const Timestamp& clock) {
-  v1::SyncResponse message;
+  internal::v1::SyncResponse message;
   ToProto(clock, message.mutable_clock());
   message.set_receipt(true);
   return WithChecksum(message, SyncDirection::kResponse, "");
 }
 
 std::string EncodeAnswer(const SyncAnswer& answer) {
-  v1::SyncResponse message;
+  internal::v1::SyncResponse message;
   ToProto(answer.clock, message.mutable_clock());
   message.set_refusal(static_cast<v1::SyncRefusal>(answer.refusal));
   message.set_cluster(answer.cluster);
   SetClusterId(answer.cluster_id, &message);
   message.set_pair(answer.shape == Shape::kPair);
   message.set_boot_id(answer.boot_id);
+  ToProto(answer.dialect.protocol, message.mutable_protocol());
   ToProto(answer.version_vector, message.mutable_version_vector());
   ToProto(answer.durable_version_vector, message.mutable_durable_version_vector());
   ToProto(answer.incoming, message.mutable_incoming());
@@ -551,7 +572,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   message.set_fence(answer.fence);
   message.set_unix_ms(answer.unix_ms);
   message.set_memory_bytes_max(answer.memory_bytes_max);
-  message.set_service_level(static_cast<v1::ServiceLevel>(answer.service_level));
+  message.set_service_level(static_cast<internal::v1::ServiceLevel>(answer.service_level));
   if (answer.buckets) {
     for (const Hash128& bucket : *answer.buckets) {
       PutBigEndian64(bucket.high, message.mutable_buckets());

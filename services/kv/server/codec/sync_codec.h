@@ -4,8 +4,10 @@
 // serve a damaged message that still parses: TCP's own checksum misses about one damaged segment in 65,000,
 // and memory on the way may fail, too. The checksum protects against faults, not against forgery.
 //
-// Decoding verifies the checksum first and then the shape of the message (enums are known, origins are
-// listed, texts are UTF-8); the core checks limits and rules. Pure and thread-safe.
+// Decoding verifies the checksum first and then the shape of the message (origins are listed, texts are
+// UTF-8); the core checks limits and rules. A message that this node cannot read is no error; see Dialect.
+//
+// Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_CODEC_SYNC_CODEC_H_
 #define LAMPPOST_SERVICES_KV_SERVER_CODEC_SYNC_CODEC_H_
 
@@ -23,7 +25,7 @@
 
 namespace lamppost::kv {
 
-// As v1::Frame; see sync_frames.h.
+// As internal::v1::Frame; see sync_frames.h.
 struct SyncFrame {
   uint64_t versions = 0;
   uint64_t part_bytes = 0;
@@ -45,8 +47,10 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes);  // Rejects a f
 absl::StatusOr<std::optional<SyncAnswer>> DecodeAnswerOrReceipt(
     absl::string_view bytes);                                      // Unset: a receipt.
 absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes);  // Rejects a receipt.
-// Appends the entries in a result of EncodeEntries, which has no checksum. MESSAGE_INVALID as above.
-absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries);
+// Appends the entries in a result of EncodeEntries, which has no checksum. MESSAGE_INVALID as above. If it
+// sets `unknown_value` (see Dialect), the entries are useless.
+absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries,
+                           std::string* unknown_value);
 
 // The seed of the checksum, so that the checksum of a request is never valid for a response.
 enum class SyncDirection : uint64_t { kRequest = 1, kResponse = 2 };

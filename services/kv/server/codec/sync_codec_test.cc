@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 #include "services/common/error.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/server/codec/codec.h"
@@ -89,8 +89,8 @@ SyncMessage MessageWith(std::vector<KeyedVersion> entries) {
 }
 
 // Returns the request as any protobuf client sees it.
-v1::SyncRequest WireOf(const SyncMessage& message) {
-  v1::SyncRequest wire;
+internal::v1::SyncRequest WireOf(const SyncMessage& message) {
+  internal::v1::SyncRequest wire;
   EXPECT_TRUE(wire.ParseFromString(RequestBytes(message)));
   return wire;
 }
@@ -103,10 +103,10 @@ std::string WithCorrectChecksum(Message message, SyncDirection direction) {
 }
 
 // Decodes a message with a correct checksum, as if its sender had created it with these contents.
-absl::StatusOr<SyncMessage> Decoded(const v1::SyncRequest& wire) {
+absl::StatusOr<SyncMessage> Decoded(const internal::v1::SyncRequest& wire) {
   return DecodeSync(WithCorrectChecksum(wire, SyncDirection::kRequest));
 }
-absl::StatusOr<SyncAnswer> Decoded(const v1::SyncResponse& wire) {
+absl::StatusOr<SyncAnswer> Decoded(const internal::v1::SyncResponse& wire) {
   return DecodeAnswer(WithCorrectChecksum(wire, SyncDirection::kResponse));
 }
 
@@ -238,7 +238,7 @@ TEST(SyncCodecTest, SendsOneHeaderForTheVersionsOfAnEvent) {
   entries.push_back(entry);
   const SyncMessage sent = MessageWith(entries);
   ExpectEntriesSurvive(sent);
-  const v1::SyncRequest wire = WireOf(sent);
+  const internal::v1::SyncRequest wire = WireOf(sent);
   ASSERT_EQ(wire.events_size(), 4);
   EXPECT_EQ(wire.events(0).changes_size(), 3);
 }
@@ -253,9 +253,9 @@ TEST(SyncCodecTest, SendsOnlyTheDifferencesBetweenContexts) {
       EntryAt({5, kThird}, {{kThird, 4}}),  // In a full Sync, a counter can be below the previous context.
   });
   ExpectEntriesSurvive(sent);
-  const v1::SyncRequest wire = WireOf(sent);
+  const internal::v1::SyncRequest wire = WireOf(sent);
   std::vector<int> differences;
-  for (const v1::Event& event : wire.events()) differences.push_back(event.context_origins_size());
+  for (const internal::v1::Event& event : wire.events()) differences.push_back(event.context_origins_size());
   EXPECT_EQ(differences, (std::vector<int>{2, 0, 1, 1, 1, 2}));
 }
 
@@ -264,17 +264,38 @@ TEST(SyncCodecTest, RejectsBytesThatAreNoProtobuf) {
   EXPECT_EQ(ErrorReason(DecodeSync(entries + EncodeEnvelope({}, entries)).status()), "MESSAGE_INVALID");
 }
 
-TEST(SyncCodecTest, DecodesAnUnknownRefusalAsInvalid) {
-  v1::SyncResponse wire;
-  wire.set_content_hash(std::string(16, 'x'));
-  wire.set_refusal(static_cast<v1::SyncRefusal>(4711));
-  const absl::StatusOr<SyncAnswer> got = Decoded(wire);
-  ASSERT_TRUE(got.ok());
-  EXPECT_EQ(got->refusal, Refusal::kInvalid);
+TEST(SyncCodecTest, KeepsOnlyTheSenderOfAnUnreadableAnswer) {
+  internal::v1::SyncResponse sound;
+  ASSERT_TRUE(sound.ParseFromString(EncodeAnswer(FullAnswer())));
+  std::vector wires(3, sound);
+  wires[0].set_refusal(static_cast<v1::SyncRefusal>(4711));
+  wires[1].set_service_level(static_cast<internal::v1::ServiceLevel>(7));
+  wires[2].mutable_protocol()->set_oldest(99);
+  for (const internal::v1::SyncResponse& wire : wires) {
+    const SyncAnswer got = Decoded(wire).value();
+    EXPECT_FALSE(got.dialect.IsReadableBy(kProtocolVersion));
+    EXPECT_EQ(got.boot_id, sound.boot_id());
+    EXPECT_TRUE(got.version_vector.empty());
+  }
+  EXPECT_EQ(Decoded(wires[0])->dialect.unknown_value, "SyncRefusal 4711");
+}
+
+TEST(SyncCodecTest, KeepsOnlyTheSenderOfAnUnreadableMessage) {
+  std::vector wires(3, WireOf(FullMessage()));
+  wires[0].mutable_events(0)->mutable_changes(0)->set_kind(static_cast<internal::v1::VersionKind>(9));
+  wires[1].add_requests()->set_outcome(static_cast<internal::v1::RequestOutcome>(9));
+  wires[2].clear_protocol();
+  for (const internal::v1::SyncRequest& wire : wires) {
+    const SyncMessage got = Decoded(wire).value();
+    EXPECT_FALSE(got.dialect.IsReadableBy(kProtocolVersion));
+    EXPECT_EQ(got.sequence, wire.sequence());
+    EXPECT_TRUE(got.entries == nullptr && got.requests == nullptr && got.to.empty());
+  }
 }
 
 TEST(SyncCodecTest, RejectsAContentHashOfTheWrongLength) {
-  v1::SyncResponse wire;
+  internal::v1::SyncResponse wire;
+  ASSERT_TRUE(wire.ParseFromString(EncodeAnswer({})));
   wire.set_content_hash("short");
   EXPECT_EQ(ErrorReason(Decoded(wire).status()), "MESSAGE_INVALID");
 }
@@ -295,21 +316,21 @@ TEST(SyncCodecTest, ListsEachOriginOnce) {
 
 TEST(SyncCodecTest, RejectsInvalidEvents) {
   const auto reason = [](const auto& damage) {
-    v1::SyncRequest wire = WireOf(FullMessage());
+    internal::v1::SyncRequest wire = WireOf(FullMessage());
     damage(wire.mutable_events(0));
     return ErrorReason(Decoded(wire).status());
   };
-  EXPECT_EQ(reason([](v1::Event* event) {}), "");
-  EXPECT_EQ(reason([](v1::Event* event) { event->set_origin(2); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Event* event) { event->set_context_origins(0, 2); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Event* event) { event->add_context_origins(0); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Event* event) { event->add_context_lags(0); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Event* event) { event->set_context_lags(0, event->counter() + 1); }),
+  EXPECT_EQ(reason([](internal::v1::Event* event) {}), "");
+  EXPECT_EQ(reason([](internal::v1::Event* event) { event->set_origin(2); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Event* event) { event->set_context_origins(0, 2); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Event* event) { event->add_context_origins(0); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Event* event) { event->add_context_lags(0); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Event* event) { event->set_context_lags(0, event->counter() + 1); }),
             "MESSAGE_INVALID");
 }
 
 TEST(SyncCodecTest, RejectsAnInheritedContextAboveTheCounter) {
-  v1::SyncRequest wire =
+  internal::v1::SyncRequest wire =
       WireOf(MessageWith({EntryAt({10, kFirst}, {{kThird, 8}}), EntryAt({11, kFirst}, {{kThird, 8}})}));
   wire.mutable_events(1)->set_counter(7);
   EXPECT_EQ(ErrorReason(Decoded(wire).status()), "MESSAGE_INVALID");
@@ -318,23 +339,23 @@ TEST(SyncCodecTest, RejectsAnInheritedContextAboveTheCounter) {
 TEST(SyncCodecTest, RejectsInvalidChanges) {
   // The change is a text with an expiry.
   const auto reason = [](const auto& damage) {
-    v1::SyncRequest wire = WireOf(FullMessage());
+    internal::v1::SyncRequest wire = WireOf(FullMessage());
     damage(wire.mutable_events(0)->mutable_changes(0));
     return ErrorReason(Decoded(wire).status());
   };
-  EXPECT_EQ(reason([](v1::Change* change) {}), "");
-  EXPECT_EQ(reason([](v1::Change* change) { change->clear_kind(); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Change* change) { change->set_kind(static_cast<v1::VersionKind>(9)); }),
+  EXPECT_EQ(reason([](internal::v1::Change* change) {}), "");
+  EXPECT_EQ(reason([](internal::v1::Change* change) { change->clear_kind(); }), "MESSAGE_INVALID");
+  EXPECT_EQ(
+      reason([](internal::v1::Change* change) { change->set_kind(internal::v1::VERSION_KIND_TOMBSTONE); }),
+      "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Change* change) { change->set_value("\xff"); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason([](internal::v1::Change* change) { change->set_replaces_expired(true); }),
             "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Change* change) { change->set_kind(v1::VERSION_KIND_TOMBSTONE); }),
-            "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Change* change) { change->set_value("\xff"); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason([](v1::Change* change) { change->set_replaces_expired(true); }), "MESSAGE_INVALID");
 }
 
 // Neither the store nor the next peer would receive such a tag, but a version must be the same everywhere.
 TEST(SyncCodecTest, DropsTheRequestTagWithoutARequestId) {
-  v1::SyncRequest wire = WireOf(FullMessage());
+  internal::v1::SyncRequest wire = WireOf(FullMessage());
   wire.mutable_events(0)->clear_request_id();
   ASSERT_TRUE(wire.events(0).replaced_value());
   const absl::StatusOr<SyncMessage> got = Decoded(wire);
@@ -342,8 +363,8 @@ TEST(SyncCodecTest, DropsTheRequestTagWithoutARequestId) {
   EXPECT_EQ(got->entries->front().version.request, RequestTag());
 }
 
-v1::SyncRequest WireWithOrigins(int count) {
-  v1::SyncRequest wire = WireOf(FullMessage());
+internal::v1::SyncRequest WireWithOrigins(int count) {
+  internal::v1::SyncRequest wire = WireOf(FullMessage());
   while (wire.origins_size() < count) {
     wire.add_origins()->set_incarnation(static_cast<uint64_t>(wire.origins_size()));
   }
@@ -357,7 +378,7 @@ TEST(SyncCodecTest, RejectsTooManyOrigins) {
 
 // An event of a few bytes can inherit a context with all origins.
 TEST(SyncCodecTest, LimitsTheDecodedSizeOfContexts) {
-  v1::SyncRequest wire = WireWithOrigins(10000);
+  internal::v1::SyncRequest wire = WireWithOrigins(10000);
   while (wire.events_size() < 100) wire.add_events()->set_counter(20);
   EXPECT_TRUE(Decoded(wire).ok());
   while (wire.events_size() < 2000) wire.add_events()->set_counter(20);
@@ -368,7 +389,7 @@ TEST(SyncCodecTest, LimitsTheDecodedSizeOfContexts) {
 TEST(SyncCodecTest, LimitsTheNumberOfVersions) {
   const auto decode = [](int thousands) {
     const std::string thousand = EncodeEntries(std::vector<KeyedVersion>(1000, EntryAt({1, kFirst}, {})));
-    v1::SyncRequest part;
+    internal::v1::SyncRequest part;
     EXPECT_TRUE(part.ParseFromString(thousand));
     part.clear_origins();
     const std::string further = part.SerializeAsString();
@@ -403,22 +424,24 @@ TEST(SyncCodecTest, RejectsTooManyVersionVectorEntries) {
     version_vector->Add();
     return ErrorReason(Decoded(wire).status());
   };
-  v1::SyncResponse answer;
+  internal::v1::SyncResponse answer;
   answer.set_content_hash(std::string(16, 'x'));
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_version_vector(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_durable_version_vector(); }),
             "MESSAGE_INVALID");
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_incoming(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_progress(); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason(v1::SyncRequest(), [](auto* wire) { return wire->mutable_from(); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason(v1::SyncRequest(), [](auto* wire) { return wire->mutable_to(); }), "MESSAGE_INVALID");
-  EXPECT_EQ(reason(v1::SyncRequest(), [](auto* wire) { return wire->mutable_gc_watermark(); }),
+  EXPECT_EQ(reason(internal::v1::SyncRequest(), [](auto* wire) { return wire->mutable_from(); }),
+            "MESSAGE_INVALID");
+  EXPECT_EQ(reason(internal::v1::SyncRequest(), [](auto* wire) { return wire->mutable_to(); }),
+            "MESSAGE_INVALID");
+  EXPECT_EQ(reason(internal::v1::SyncRequest(), [](auto* wire) { return wire->mutable_gc_watermark(); }),
             "MESSAGE_INVALID");
 }
 
 // The causal context would have two values for one origin, and a relay could carry only one of them.
 TEST(SyncCodecTest, RejectsADuplicateOrigin) {
-  v1::SyncRequest wire = WireOf(FullMessage());
+  internal::v1::SyncRequest wire = WireOf(FullMessage());
   ASSERT_TRUE(Decoded(wire).ok());
   *wire.add_origins() = wire.origins(0);
   EXPECT_EQ(ErrorReason(Decoded(wire).status()), "MESSAGE_INVALID");

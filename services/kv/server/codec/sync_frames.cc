@@ -81,7 +81,8 @@ absl::Status FrameReader::Add(const SyncFrame& frame) {
   if (sync_.part.size() < frame.part_bytes) return absl::OkStatus();
 
   const size_t start = sync_.entries.size();
-  if (absl::Status status = DecodeEntries(sync_.part, &sync_.entries); !status.ok()) return status;
+  if (absl::Status status = DecodeEntries(sync_.part, &sync_.entries, &sync_.unknown_value); !status.ok())
+    return status;
   if (sync_.entries.size() > sync_.versions) return MismatchedFrames();
   sync_.part.clear();
   sync_.memory_bytes += MemoryBytesOf(absl::MakeConstSpan(sync_.entries).subspan(start));
@@ -100,7 +101,9 @@ absl::StatusOr<std::optional<SyncMessage>> FrameReader::Read(absl::string_view r
     PartialSync sync = std::exchange(sync_, {});
     if (message.entries != nullptr || !sync.part.empty() || sync.entries.size() != sync.versions)
       return MismatchedFrames();
-    message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(sync.entries));
+    if (!sync.unknown_value.empty()) message.dialect.unknown_value = std::move(sync.unknown_value);
+    if (message.dialect.IsReadableBy(kProtocolVersion))
+      message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(sync.entries));
   }
   return std::make_optional(std::move(message));
 }

@@ -100,6 +100,7 @@ class FrameReader {
     std::vector<KeyedVersion> entries;
     uint64_t memory_bytes = 0;  // Of the entries; at most memory_bytes_max_.
     std::string part;           // Incomplete.
+    std::string unknown_value;  // As in Dialect.
   };
 
   absl::Status Add(const SyncFrame& frame);

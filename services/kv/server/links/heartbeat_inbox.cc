@@ -23,7 +23,7 @@ absl::StatusOr<Heartbeat> HeartbeatInbox::Check(const grpc::CallbackServerContex
   }
   if (in.Length() > kRequestBytesMax)
     return InvalidInput(reasons::kMessageInvalid, "a heartbeat is too large");
-  v1::HeartbeatRequest request;
+  internal::v1::HeartbeatRequest request;
   if (absl::Status status = ParseMessage(in, &request); !status.ok()) return status;
   absl::StatusOr<Heartbeat> heartbeat = FromProto(request);
   if (!heartbeat.ok() || gate == nullptr) return heartbeat;
@@ -37,7 +37,7 @@ absl::Status HeartbeatInbox::Receive(const grpc::CallbackServerContext& context,
   absl::StatusOr<Heartbeat> heartbeat = Check(context, in);
   if (!heartbeat.ok()) return heartbeat.status();
   Received received = {*std::move(heartbeat), node_context_->ProtectLink(context)};
-  v1::HeartbeatResponse response;
+  internal::v1::HeartbeatResponse response;
   node_context_->ShowClock(response.mutable_clock());
   *out = MessageBytes(response);
   absl::MutexLock lock(&mutex_);

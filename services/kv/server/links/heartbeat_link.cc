@@ -12,7 +12,7 @@ namespace lamppost::kv {
 
 void HeartbeatLink::Send(const Heartbeat& heartbeat, uint64_t counter, uint64_t now_ms) {
   TakeResults(now_ms);
-  v1::HeartbeatRequest message;
+  internal::v1::HeartbeatRequest message;
   ToProto(heartbeat, &message);
   message.mutable_clock()->set_counter(counter);
   const grpc::ByteBuffer request = MessageBytes(message);

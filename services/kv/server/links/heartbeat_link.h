@@ -23,7 +23,7 @@
 
 namespace lamppost::kv {
 
-inline constexpr char kHeartbeatMethod[] = "/lamppost.kv.v1.ReplicationService/Heartbeat";
+inline constexpr char kHeartbeatMethod[] = "/lamppost.kv.internal.v1.ReplicationService/Heartbeat";
 
 class HeartbeatLink {
  public:

@@ -25,7 +25,7 @@ namespace {
 
 // An answer is small, but its version vector grows with the incarnations of the members.
 constexpr int kAnswerBytesMax = 4 << 20;
-constexpr char kSyncMethod[] = "/lamppost.kv.v1.ReplicationService/Sync";
+constexpr char kSyncMethod[] = "/lamppost.kv.internal.v1.ReplicationService/Sync";
 
 std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials,
@@ -376,7 +376,8 @@ void PeerLink::SendHeartbeat(const Heartbeat& heartbeat) {
 }
 
 // One call at a time, so that older settings never overtake newer ones.
-void PeerLink::Share(const std::shared_ptr<const v1::ShareSettingsRequest>& settings, uint64_t now_ms) {
+void PeerLink::Share(const std::shared_ptr<const internal::v1::ShareSettingsRequest>& settings,
+                     uint64_t now_ms) {
   constexpr uint64_t kRetryMs = 2000;
   if (sharing_ != nullptr) {
     const PeerCall::State state = sharing_->state();
@@ -385,7 +386,7 @@ void PeerLink::Share(const std::shared_ptr<const v1::ShareSettingsRequest>& sett
   }
   if (ConnectedStream() == nullptr) return;
   shared_ = settings;
-  v1::ShareSettingsRequest request = *settings;
+  internal::v1::ShareSettingsRequest request = *settings;
   node_context_->ShowClock(request.mutable_clock());
   request.set_receiver_host(host_);
   sharing_ =
@@ -453,7 +454,8 @@ void PeerLinks::SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat) {
   if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->SendHeartbeat(heartbeat);
 }
 
-void PeerLinks::Share(PeerIndex peer, const std::shared_ptr<const v1::ShareSettingsRequest>& settings,
+void PeerLinks::Share(PeerIndex peer,
+                      const std::shared_ptr<const internal::v1::ShareSettingsRequest>& settings,
                       uint64_t now_ms) {
   absl::MutexLock lock(&mutex_);
   if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Share(settings, now_ms);

@@ -65,7 +65,7 @@ class PeerLink {
   void SendHeartbeat(const Heartbeat& heartbeat);
   const HeartbeatLink& heartbeats() const { return heartbeats_; }
   // Sends the settings, unless the peer has got this object since the present stream began.
-  void Share(const std::shared_ptr<const v1::ShareSettingsRequest>& settings, uint64_t now_ms);
+  void Share(const std::shared_ptr<const internal::v1::ShareSettingsRequest>& settings, uint64_t now_ms);
   // Whether the stream is connected. Thread-safe.
   bool IsConnected() { return ConnectedStream() != nullptr; }
   // Returns a channel to the address of the stream, with a connection of its own and for responses of any
@@ -102,7 +102,7 @@ class PeerLink {
   std::shared_ptr<grpc::Channel> channel_;
   std::unique_ptr<grpc::GenericStub> stub_;  // Of channel_.
   std::shared_ptr<PeerCall> sharing_;  // The latest call of Share on the present stream, and its settings.
-  std::shared_ptr<const v1::ShareSettingsRequest> shared_;
+  std::shared_ptr<const internal::v1::ShareSettingsRequest> shared_;
 
   absl::Mutex mutex_;
   bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;
@@ -132,7 +132,7 @@ class PeerLinks {
   void Send(PeerIndex peer, SyncMessage message);
   void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
   // As in PeerLink.
-  void Share(PeerIndex peer, const std::shared_ptr<const v1::ShareSettingsRequest>& settings,
+  void Share(PeerIndex peer, const std::shared_ptr<const internal::v1::ShareSettingsRequest>& settings,
              uint64_t now_ms);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);

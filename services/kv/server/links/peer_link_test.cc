@@ -11,7 +11,7 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/server/links/frame_window.h"
@@ -24,14 +24,15 @@ constexpr absl::Duration kWaitTimeout = absl::Seconds(20);
 
 // A peer that sends a single answer and ends the stream. The answer's counter is beyond the other node's
 // reservation.
-class FarAheadPeer final : public v1::ReplicationService::Service {
+class FarAheadPeer final : public internal::v1::ReplicationService::Service {
  public:
   explicit FarAheadPeer(uint64_t counter) : counter_(counter) {}
 
-  grpc::Status Sync(grpc::ServerContext*,
-                    grpc::ServerReaderWriter<v1::SyncResponse, v1::SyncRequest>* stream) override {
+  grpc::Status Sync(
+      grpc::ServerContext*,
+      grpc::ServerReaderWriter<internal::v1::SyncResponse, internal::v1::SyncRequest>* stream) override {
     stream->SendInitialMetadata();
-    v1::SyncRequest greeting;
+    internal::v1::SyncRequest greeting;
     if (!stream->Read(&greeting)) return grpc::Status::CANCELLED;
     greeted.Notify();
     may_answer.WaitForNotificationWithTimeout(kWaitTimeout);
@@ -39,7 +40,7 @@ class FarAheadPeer final : public v1::ReplicationService::Service {
     answer.clock = {counter_, {"B", 1}};
     answer.cluster = "test";
     answer.boot_id = 2;
-    v1::SyncResponse response;
+    internal::v1::SyncResponse response;
     EXPECT_TRUE(response.ParseFromString(EncodeAnswer(answer)));
     stream->Write(response);
     return grpc::Status(grpc::StatusCode::UNAVAILABLE, "the peer has gone");

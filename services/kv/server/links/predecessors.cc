@@ -48,7 +48,7 @@ void Predecessors::Poll(uint64_t now_ms) {
       if (cluster_ids_.empty()) std::remove(path_.c_str());
       return;
     }
-    next.record = absl::StrCat(kRestoredPair, "/0");
+    next.record = EncodeWitnessRecord(kProtocolVersion, {absl::StrCat(kRestoredPair, "/0")});
     next.if_version = answer->version;
   }
   link_->Send(call_.emplace(std::move(next)), caller_, now_ms);

@@ -2,7 +2,8 @@
 //
 // A restored store has a new cluster id, and so a record of its own. Suppose that a host of the old pair
 // returns. The old record would let it serve the old data beside the backup. So the restored node overwrites
-// that record with kRestoredPair, and then deletes kPredecessorsFile.
+// that record with kRestoredPair, and then deletes kPredecessorsFile. A restore counts as a force, so the
+// version of the record does not matter.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_PREDECESSORS_H_
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_PREDECESSORS_H_
 

@@ -11,6 +11,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/protocol_codec.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/server/codec/sync_frames.h"
 #include "services/kv/server/links/frame_window.h"
@@ -227,7 +228,7 @@ SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) 
 
 grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerContext* context,
                                                         const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
-  using Call = RawCall<v1::VouchRequest, v1::VouchResponse>;
+  using Call = RawCall<internal::v1::VouchRequest, internal::v1::VouchResponse>;
   security::Gate* const gate = node_context_->gate();
   if (absl::Status denial = gate ? gate->AuthorizeNode(*context).status() : absl::OkStatus(); !denial.ok()) {
     grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
@@ -241,7 +242,8 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
       status.ok() ? Call::Answer(std::move(pending->call)) : Call::Fail(std::move(pending->call), status);
     };
     PostCall(node_context_->driver(), pending, [this, pending, finish](RawNode*) {
-      const v1::VouchRequest& request = pending->call->request();
+      const internal::v1::VouchRequest& request = pending->call->request();
+      if (absl::Status status = CheckProtocol(request.protocol()); !status.ok()) return finish(status);
       const OwedWrites owed = {ClusterId::FromFinal(request.cluster_id()), FromProto(request.writes()),
                                FromProto(request.unconfirmed_writes()), request.may_be_incomplete()};
       const absl::Status status = check_can_vouch_({request.clock().node_id(), request.cluster()}, owed);
@@ -251,8 +253,8 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
           [this, finish](const absl::Status& fsync) { fsync.ok() ? scrub_(finish) : finish(fsync); });
     });
   };
-  return BeginCall<v1::VouchRequest, v1::VouchResponse>(node_context_, context, in, out,
-                                                        security::Right::kRead, vouch);
+  return BeginCall<internal::v1::VouchRequest, internal::v1::VouchResponse>(node_context_, context, in, out,
+                                                                            security::Right::kRead, vouch);
 }
 
 grpc::ServerUnaryReactor* ReplicationServiceImpl::Heartbeat(grpc::CallbackServerContext* context,

@@ -11,7 +11,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.grpc.pb.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/server/calls/node_context.h"
@@ -23,11 +23,12 @@ namespace lamppost::kv {
 class InboundStream;
 
 // Implements ReplicationService. Thread-safe.
-class ReplicationServiceImpl : public v1::ReplicationService::WithRawCallbackMethod_Sync<
-                                   v1::ReplicationService::WithRawCallbackMethod_Vouch<
-                                       v1::ReplicationService::WithRawCallbackMethod_Heartbeat<
-                                           v1::ReplicationService::WithRawCallbackMethod_ShareSettings<
-                                               v1::ReplicationService::Service>>>> {
+class ReplicationServiceImpl
+    : public internal::v1::ReplicationService::WithRawCallbackMethod_Sync<
+          internal::v1::ReplicationService::WithRawCallbackMethod_Vouch<
+              internal::v1::ReplicationService::WithRawCallbackMethod_Heartbeat<
+                  internal::v1::ReplicationService::WithRawCallbackMethod_ShareSettings<
+                      internal::v1::ReplicationService::Service>>>> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.

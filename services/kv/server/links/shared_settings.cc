@@ -8,6 +8,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/server/codec/protocol_codec.h"
 #include "services/server/grpc/message_bytes.h"
 
 namespace lamppost::kv {
@@ -30,8 +31,8 @@ std::set<std::string> DifferingNames(const SettingValues& one, const SettingValu
 
 }  // namespace
 
-std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one,
-                                             const v1::ShareSettingsRequest& other) {
+std::vector<std::string> DescribeDifferences(const internal::v1::ShareSettingsRequest& one,
+                                             const internal::v1::ShareSettingsRequest& other) {
   const std::string& first = one.clock().node_id();
   const std::string& second = other.clock().node_id();
   if (second < first) return DescribeDifferences(other, one);
@@ -56,18 +57,19 @@ std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one
   return clauses;
 }
 
-SharedSettings::SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users,
+SharedSettings::SharedSettings(internal::v1::ShareSettingsRequest own, const security::Gate* users,
                                const security::ServerTls* tls, NodeContext* node_context,
                                OnReceive on_receive)
     : users_(users), tls_(tls), node_context_(node_context), on_receive_(std::move(on_receive)) {
   node_context->ShowClock(own.mutable_clock());
-  own_ = std::make_shared<v1::ShareSettingsRequest>(std::move(own));
+  ToProto(kProtocolVersion, own.mutable_protocol());
+  own_ = std::make_shared<internal::v1::ShareSettingsRequest>(std::move(own));
 }
 
-const std::shared_ptr<const v1::ShareSettingsRequest>& SharedSettings::Own() {
+const std::shared_ptr<const internal::v1::ShareSettingsRequest>& SharedSettings::Own() {
   if (users_ == nullptr || users_->policy_number() == policy_number_) return own_;
   policy_number_ = users_->policy_number();
-  auto own = std::make_shared<v1::ShareSettingsRequest>(*own_);
+  auto own = std::make_shared<internal::v1::ShareSettingsRequest>(*own_);
   own->clear_users();
   if (const auto policy = users_->policy(); policy->access()) {
     for (const auto& [name, user] : policy->access()->users())
@@ -89,7 +91,7 @@ void SharedSettings::FillPeer(v1::PeerStatus* peer) {
 }
 
 void SharedSettings::NoteFilesDeleted() {
-  auto own = std::make_shared<v1::ShareSettingsRequest>(*own_);
+  auto own = std::make_shared<internal::v1::ShareSettingsRequest>(*own_);
   own->set_files_deleted(true);
   own_ = std::move(own);
 }
@@ -101,12 +103,13 @@ absl::Status SharedSettings::Receive(const grpc::CallbackServerContext& context,
   if (!certified.ok()) return certified.status();
   if (in.Length() > kSettingsBytesMax)
     return InvalidInput(reasons::kMessageInvalid, "the settings are too large");
-  v1::ShareSettingsRequest request;
+  internal::v1::ShareSettingsRequest request;
   absl::Status status = ParseMessage(in, &request);
   if (status.ok() && gate != nullptr)
     status = gate->CheckSender(context, *certified, request.clock().node_id());
+  if (status.ok()) status = CheckProtocol(request.protocol());
   if (!status.ok()) return status;
-  v1::ShareSettingsResponse response;
+  internal::v1::ShareSettingsResponse response;
   node_context_->ShowClock(response.mutable_clock());
   *out = MessageBytes(response);
   return node_context_->driver()->PostCall([this, request = std::move(request)](RawNode* node) {

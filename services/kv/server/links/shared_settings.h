@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "lamppost/kv/v1/replication_service.pb.h"
+#include "lamppost/kv/internal/v1/replication_service.pb.h"
 #include "lamppost/kv/v1/status.pb.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/security/gate.h"
@@ -22,26 +22,26 @@
 
 namespace lamppost::kv {
 
-inline constexpr char kShareSettingsMethod[] = "/lamppost.kv.v1.ReplicationService/ShareSettings";
+inline constexpr char kShareSettingsMethod[] = "/lamppost.kv.internal.v1.ReplicationService/ShareSettings";
 inline constexpr size_t kDifferencesMax = 20;
 
 // Returns a clause for each difference, up to kDifferencesMax. The order of the arguments has no effect.
-std::vector<std::string> DescribeDifferences(const v1::ShareSettingsRequest& one,
-                                             const v1::ShareSettingsRequest& other);
+std::vector<std::string> DescribeDifferences(const internal::v1::ShareSettingsRequest& one,
+                                             const internal::v1::ShareSettingsRequest& other);
 
 // Driver thread only, except for Receive.
 class SharedSettings {
  public:
-  using OnReceive = std::function<void(const v1::ShareSettingsRequest&)>;
+  using OnReceive = std::function<void(const internal::v1::ShareSettingsRequest&)>;
 
   // own: without a clock, users and secrets. users: the gate that has the users; null if there are none.
   // tls: null for plain text; otherwise `users` is its gate. All pointers must outlive this object.
   // on_receive gets the settings of members, on the driver's thread.
-  SharedSettings(v1::ShareSettingsRequest own, const security::Gate* users, const security::ServerTls* tls,
-                 NodeContext* node_context, OnReceive on_receive);
+  SharedSettings(internal::v1::ShareSettingsRequest own, const security::Gate* users,
+                 const security::ServerTls* tls, NodeContext* node_context, OnReceive on_receive);
 
   // Returns the same object for as long as the settings stay the same.
-  const std::shared_ptr<const v1::ShareSettingsRequest>& Own();
+  const std::shared_ptr<const internal::v1::ShareSettingsRequest>& Own();
   // From now on, the settings tell the peers that files of this node's store were deleted.
   void NoteFilesDeleted();
   // Adds the differences, the secrets and the deleted files of the peer, once it has sent its settings.
@@ -56,9 +56,9 @@ class SharedSettings {
   const security::ServerTls* const tls_;
   NodeContext* const node_context_;
   const OnReceive on_receive_;
-  std::shared_ptr<const v1::ShareSettingsRequest> own_;
-  uint64_t policy_number_ = 0;                                // Of the users and secrets in own_.
-  std::map<std::string, v1::ShareSettingsRequest> of_peers_;  // By node id.
+  std::shared_ptr<const internal::v1::ShareSettingsRequest> own_;
+  uint64_t policy_number_ = 0;                                          // Of the users and secrets in own_.
+  std::map<std::string, internal::v1::ShareSettingsRequest> of_peers_;  // By node id.
 };
 
 }  // namespace lamppost::kv

@@ -20,7 +20,7 @@ std::vector<std::string> WitnessedClusterIds(const StoreReader& store) {
     if (!absl::ConsumePrefix(&id, kWitnessKeyPrefix)) break;
     if (!absl::c_all_of(id, absl::ascii_isxdigit)) continue;  // A registration of addresses.
     const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
-    if (record.ok() && record->kind && !absl::StartsWith(record->value, kRestoredPair)) ids.emplace_back(id);
+    if (record.ok() && record->kind && !absl::StrContains(record->value, kRestoredPair)) ids.emplace_back(id);
   }
   return ids;
 }
