@@ -3,6 +3,9 @@
 import json
 
 CLUSTER = "fixture"
+# The stores of a pair know their witness by its address, so the test has to use the same port.
+WITNESS_PORT = 7909
+WITNESS = "--witness", f"127.0.0.1:{WITNESS_PORT}"
 
 
 def only(record, *names):
@@ -24,6 +27,11 @@ def elements_of(node):
     """Returns the lists, sorted sets and streams."""
     dumped = map(json.loads, node.cli("dump", "-").splitlines())
     return [only(line, "key", "type", "elements", "stream") for line in dumped if "elements" in line]
+
+
+def pair_contents_of(node):
+    """Returns what the clients of a pair see."""
+    return {"entries": list(map(version_of, node.json("scan")["entries"])), "elements": elements_of(node)}
 
 
 def contents_of(node):

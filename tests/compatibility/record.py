@@ -2,18 +2,26 @@
 
 usage: record.py PACKAGE     prints the new folder
 
-| file           | content                                                                            |
-|----------------|------------------------------------------------------------------------------------|
-| node.tar.gz    | the data directory of node A after a power failure: tables and a write-ahead log   |
-| node.snap      | a snapshot of the same data                                                        |
-| pair.tar.gz    | the data directory of the only node of a pair, with the types that only a pair has |
-| rpc.tar.gz     | the data directory of a function server after a power failure                      |
-| sync.hex       | the requests with which A fills the new node D, and then pushes further writes     |
-| answer.hex     | a response of A to D                                                               |
-| expected.json  | the contents of A and D, and the answers to requests with ids                      |
+| file               | content                                                                          |
+|--------------------|----------------------------------------------------------------------------------|
+| node.tar.gz        | the data directory of node A after a power failure: tables and a write-ahead log |
+| node.snap          | a snapshot of the same data                                                      |
+| sync.hex           | the requests with which A fills the new node D, and then pushes further writes   |
+| answer.hex         | a response of A to D                                                             |
+| primary.tar.gz     | the data directory of the primary P, with an unconfirmed write in its undo log   |
+| replica.tar.gz     | that of its replica Q, after the same power failure                              |
+| witness.tar.gz     | that of their witness, whose record names both                                   |
+| pair.snap          | a backup of the pair                                                             |
+| pair-sync.hex      | the requests with which P fills the empty Q, with request ids and pushes         |
+| pair-answer.hex    | a response of P to Q                                                             |
+| pair-heartbeat.hex | a heartbeat of P to its in-sync replica                                          |
+| rpc.tar.gz         | the data directory of a function server after a power failure                    |
+| expected.json      | the contents, the answers to requests with ids, a forwarded call and a tunnel    |
 
-The wall clocks of the servers run a century ahead. Otherwise values, ledger entries and the outcomes of calls would
-expire, and the fixtures would say less every month.
+The fixtures of a release never change. Those of a candidate, such as 1.2.0-rc.1, give way to the next recording.
+
+The wall clocks of the cluster and the function server run a century ahead. Otherwise values, ledger entries and the
+outcomes of calls would expire, and the fixtures would say less every month.
 """
 
 import contextlib
@@ -25,12 +33,15 @@ import shutil
 import sys
 import tarfile
 
-from tests.compatibility import sync_links
-from tests.compatibility.contents import CLUSTER, answer_to, contents_of, elements_of
-from tests.support.nodes import FunctionServer, Node, Programs, start, temporary_folder, wait_for, wait_until_equal
+from tests.compatibility import pair_links, sync_links
+from tests.compatibility.contents import CLUSTER, WITNESS, WITNESS_PORT, answer_to, contents_of, pair_contents_of
+from tests.support.nodes import (FunctionServer, Node, Programs, reserve_port, start, temporary_folder, wait_for,
+                                 wait_until_equal)
+from tests.support.resp import Connection, encode
+from tests.support.servers import RedisNode, make_primary, wait_until_in_sync
 
 # The fixtures name these ports, so the nodes of the test call them. No test listens there.
-PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907, "P": 7908}
+PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907}
 
 
 def address(name):
@@ -131,20 +142,77 @@ def record_node(a, b, c, folder):
     return expected
 
 
-def record_pair(node, folder):
+def write_to_pair(node, prefix):
+    """Writes the types that only a pair has. Returns requests with ids, and their answers."""
     lines = [{"key": "list", "type": "list", "elements": ["a", "b" * 200]},
              {"key": "sorted-set", "type": "sorted set", "elements": [["a", "1.5"], ["b", "-inf"]]},
              {"key": "stream", "type": "stream", "elements": [["7-1", "field", "value"]]}]
+    node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "
+" for line in lines))
+    return send_twice(node, [["put", prefix + "once", "x", "--request-id", prefix + "put"],
+                             ["incr", prefix + "counted-once", "7", "--request-id", prefix + "incr"]])
 
-    def write(prefix):
-        node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
 
-    start(node)
-    write("table/")
-    restart(node)
-    write("log/")
-    expected = {"pair": elements_of(node)}
-    pack(node, folder / "pair.tar.gz")
+def record_pair_links(p, q, calls_to_p, calls_to_q, folder):
+    """Records from the start of Q, which must be empty. Returns retries, and further expectations."""
+    def of_method(calls, name):
+        return [call for call in calls if call.method.endswith(name)]
+
+    start(q)
+    assert wait_until_in_sync(p, q) is p
+    retries = write_to_pair(p, "pushed/")
+    q.post("lamppost.kv.v1.KvService/Increment", key="forwarded", delta=5)
+    with Connection(q.redis_port) as client:
+        assert [client.call("INCRBY", "tunnelled", 5), client.call("QUIT")] == [5, "OK"]
+    tunnel = of_method(calls_to_p, "tunnel")[-1]
+    wait_for("the end of the tunnel", lambda: b"".join(tunnel.requests).endswith(pair_links.END_MARK))
+    link = of_method(calls_to_q, "/Sync")[-1]
+    refused = {sync_links.field(answer, sync_links.RESPONSE_SEQUENCE) for answer in link.responses
+               if sync_links.field(answer, sync_links.RESPONSE_REFUSAL)}
+    sync_links.write_messages(folder / "pair-sync.hex", [
+        request for request in link.requests if sync_links.field(request, sync_links.REQUEST_SEQUENCE) not in refused])
+    sync_links.write_messages(folder / "pair-answer.hex", of_method(calls_to_p, "/Sync")[-1].responses[-1:])
+    heartbeats = [request for call in of_method(calls_to_q, "/Heartbeat") for request in call.requests]
+    sync_links.write_messages(folder / "pair-heartbeat.hex", heartbeats[-1:])
+    return retries, {"pair_synced": pair_contents_of(p), "pair_epoch": p.roles().epoch,
+                     "forwarded": pair_links.to_json(of_method(calls_to_p, "/Increment")[-1]),
+                     "tunnel": pair_links.to_json(tunnel)}
+
+
+def record_pair(programs, folder):
+    options = ["--cluster", CLUSTER, "--enable-faults", *WITNESS]
+    with contextlib.ExitStack() as stack:
+        witness = stack.enter_context(Node("W", "--as-witness", port=WITNESS_PORT, programs=programs))
+        p, q = (stack.enter_context(RedisNode(name, *options, programs=programs)) for name in "PQ")
+        calls = []
+        for node, peer in (p, q), (q, p):
+            port = reserve_port()
+            calls.append(stack.enter_context(pair_links.recording(port, node)))
+            peer.options += ["--peers", f"127.0.0.1:{port}"]
+        start(witness, p, q)
+        make_primary(p, [p, q])
+        retries = write_to_pair(p, "table/")
+        q.stop()
+        shutil.rmtree(q.data)
+        wait_until_in_sync(p)
+        restart(witness)
+        # The primary must still wait for its replica when the power fails.
+        p.options += ["--failover-timeout", "10s"]
+        restart(p)
+        pushed_retries, expected = record_pair_links(p, q, *calls, folder)
+        restart(q)
+        assert wait_until_in_sync(p, q) is p
+        retries += pushed_retries + write_to_pair(p, "log/")
+        expected |= {"pair": pair_contents_of(p), "pair_retries": retries}
+        p.cli("snapshot", "save", folder / "pair.snap")
+        wait_for("the record to name both", lambda: not p.pair_status()["witness"].get("problem"))
+
+        p.post("lamppost.kv.v1.AdminService/SetLinkFault", fault={"to": "Q", "cut": True})
+        stack.enter_context(Connection(p.redis_port)).send(encode("MSET", "log/once", "unconfirmed", "new", "too"))
+        wait_for("the unconfirmed write", lambda: p.own_value("new"))
+        assert p.roles().in_sync == {"P", "Q"}
+        for server, name in (witness, "witness"), (p, "primary"), (q, "replica"):
+            pack(server, folder / f"{name}.tar.gz")
     return expected
 
 
@@ -180,15 +248,14 @@ def record(programs, folder):
     settings = {"programs": programs, "environment": future}
     a, b, c = (Node(name, *options, ",".join(map(address, "ABC")), port=PORTS[name], **settings) for name in "ABC")
     d = Node("D", *options, address("proxy to A"), port=PORTS["D"], **settings)
-    pair = Node("P", "--cluster", CLUSTER, "--pair", port=PORTS["P"], **settings)
     functions = FunctionServer("--id", "R", port=PORTS["R"], **settings)
     with contextlib.ExitStack() as stack:
-        for server in a, b, c, d, pair, functions:
+        for server in a, b, c, d, functions:
             stack.enter_context(server)
         expected = record_node(a, b, c, folder)
         expected |= record_sync(a, d, folder)
-        expected |= record_pair(pair, folder)
         expected |= record_calls(functions, folder)
+    expected |= record_pair(programs, folder)
     (folder / "expected.json").write_text(to_lines(expected) + "\n", encoding="utf-8")
 
 
@@ -205,14 +272,17 @@ def to_lines(value, depth=0):
     return brackets[0] + ",".join(f"{indent}  {item}" for item in items) + indent + brackets[1]
 
 
-def main(package):
+def main(package, root=pathlib.Path(__file__).parent):
     with temporary_folder() as work:
         programs = Programs.unpack(package, work / "programs")
-        target = pathlib.Path(__file__).parent / programs.version
-        if target.exists():
-            sys.exit(f"{target} exists, and the fixtures of a release never change: raise the version first")
+        target = root / programs.version
+        candidates = [path.parent for path in root.glob("*-*/expected.json")]
+        if target.exists() and target not in candidates:
+            sys.exit(f"cannot record {target}: the fixtures of a release never change; raise the version first")
         (work / "fixtures").mkdir()
         record(programs, work / "fixtures")
+        for candidate in candidates:
+            shutil.rmtree(candidate)
         shutil.copytree(work / "fixtures", target, copy_function=shutil.copyfile)
         print(target)
 
