@@ -1,7 +1,7 @@
 // Tells whether this node reaches its peer, and keeps the peer's latest heartbeat.
 //
 // A node *reaches* its peer while the peer's heartbeats echo ever newer ones of the node, so both directions
-// must work. Only silence that the node could have heard counts against its peer:
+// must work. The peer's silence counts only while this node is able to listen:
 // - Timeouts use the *running time*, which skips the pauses and the long steps of this node.
 // - They begin again after the node was *deaf*. A deaf node runs, but exchanges no heartbeats: it undoes
 //   writes, or is not a member.
@@ -21,7 +21,7 @@
 
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/options.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -41,7 +41,7 @@ struct Contact {
 class FailureDetector {
  public:
   // Both must outlive this object.
-  FailureDetector(const FailoverOptions* options, const Replicator* replicator)
+  FailureDetector(const FailoverOptions* options, const ReplicatorView* replicator)
       : options_(*options), replicator_(*replicator) {}
 
   // Takes the state only of the process that answers at the peer's address. Returns whether that process is
@@ -93,7 +93,7 @@ class FailureDetector {
   bool IsRecent(const std::optional<uint64_t>& ms) const { return ms && running_ms_ - *ms < timeout_ms_; }
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   Contact contact_;
   bool is_reached_ = false;
   std::optional<Heartbeat> unreadable_;

@@ -56,7 +56,7 @@ struct ElectionState {
   Role role = Role::kWaiting;
   Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
   Epoch epoch;         // Stored.
-  uint64_t fence = 1;  // Stored; see Replicator::SetFence.
+  uint64_t fence = 1;  // Stored; see PairControl::SetFence.
   // Stored. How often a node has begun to serve alone with a claim. It is a part of the replicator's fence.
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
@@ -70,13 +70,13 @@ struct ElectionState {
   Loss loss = Loss::kNone;  // Of its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
-  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives
-  // none, so that a primary which cannot serve does not keep it from claiming.
+  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives no
+  // lease. Otherwise it could never claim beside a primary that sends heartbeats but may not serve.
   bool GivesLease(const Origin& self) const { return role == Role::kReplica && epoch.Includes(self); }
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };
 
-// Identifies a heartbeat to its sender.
+// Names a received heartbeat, so that its sender learns that it has arrived.
 struct Echo {
   uint64_t boot_id = 0;
   uint64_t sent_ms = 0;
@@ -90,12 +90,12 @@ struct Heartbeat {
   uint64_t sequence = 0;  // Rises with each heartbeat of the process.
   uint64_t sent_ms = 0;   // On the sender's monotonic clock. Failover::KeepAlive can repeat it.
   Echo heard = {};        // The latest heartbeat that the sender has received from the receiver.
-  // The sent_ms of the latest of them that has restarted the sender's timeout. 0: none.
+  // The sent_ms of the latest such heartbeat that has restarted the sender's timeout. 0: none.
   uint64_t lease_ms = 0;
   uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
   ElectionState state;
-  VersionVector version_vector;       // Replicator::confirmable.
-  VersionVector partial_writes = {};  // Replicator::PartiallySyncedOf the receiver.
+  VersionVector version_vector;       // DataSet::confirmable.
+  VersionVector partial_writes = {};  // DataSet::PartiallySyncedOf the receiver.
   VersionVector accepted_parts = {};  // As in EpochRecord.
   bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
   std::string receiver_address = {};  // At which the sender reaches the receiver.

@@ -1,7 +1,7 @@
 // The primary's view of its replica: whether it confirms the writes, and when it is dropped or admitted.
 //
 // | transition | from     | to       | when the replica                                                   |
-// | Join       | kOut     | kJoining | follows, is less than a second behind, and has served its delay    |
+// | Join       | kOut     | kJoining | follows, is less than a second behind, and has waited its delay    |
 // | Admit      | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
 // | Drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
 //
@@ -25,7 +25,7 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/throttle.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
@@ -50,12 +50,13 @@ class InSyncSet {
  public:
   // Begins with the primary alone. A voter that was in sync joins at once, so that the first reply waits for
   // it. All arguments must outlive this object.
-  InSyncSet(const FailoverOptions* options, const Replicator* replicator, const FailureDetector* detector);
+  InSyncSet(const FailoverOptions* options, const ReplicatorView* replicator,
+            const FailureDetector* detector);
 
   // When a replica that is out may join.
   enum class Rejoin {
     kAfterDelay,
-    kAtOnce,  // A primary that cannot serve without it has nothing to protect.
+    kAtOnce,  // Without a delay, because the primary cannot serve without the replica.
     kNever,   // The two would serve without some acknowledged writes; see loss.h.
   };
   // Returns the reason for a change of members(), or nothing.
@@ -120,7 +121,7 @@ class InSyncSet {
   void UpdateClearance();
 
   const FailoverOptions& options_;
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const FailureDetector& detector_;
   const uint64_t first_counter_;  // Of this node, when it became the primary.
   Follower follower_;

@@ -46,8 +46,8 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
   if (!replicator.ok()) return replicator.status();
   std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage));
   if (!failover) return node;
-  absl::StatusOr<std::unique_ptr<Failover>> opened =
-      Failover::Open(*failover, node->replicator_.get(), *storage, std::move(witness_url));
+  absl::StatusOr<std::unique_ptr<Failover>> opened = Failover::Open(
+      *failover, &node->replicator(), node->replicator_->pair(), *storage, std::move(witness_url));
   if (!opened.ok()) return opened.status();
   node->failover_ = *std::move(opened);
   return node;
@@ -55,10 +55,8 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
 
 void RawNode::Start(Host host) {
   host_ = std::move(host);
-  replicator_->ObserveProgress(host_.on_progress);
-  replicator_->ObserveMerges(host_.on_merge);
-  replicator_->ObserveUndos(host_.on_undo);
-  judge_.emplace(replicator_.get(), NowMs());
+  replicator_->Observe(host_.on_progress, host_.on_merge, host_.on_undo);
+  judge_.emplace(&replicator(), NowMs());
 }
 
 // Inputs.
@@ -70,10 +68,10 @@ void RawNode::Begin(uint64_t unix_us) {
   began_ms_ = NowMs();
   // The connections that have waited for unconfirmed writes are closed by now.
   if (failover_ != nullptr && !Serves() && failover_->route().kind != Route::Kind::kDrain)
-    replicator_->DiscountUnconfirmed();
+    replicator_->pair()->DiscountUnconfirmed();
   replicator_->Begin(began_ms_, unix_us);
   replicator_->LimitData(Serves());
-  full_at_bytes_ = replicator_->written_bytes() + host_.group_bytes_max;
+  full_at_bytes_ = replicator().written_bytes() + host_.group_bytes_max;
   AnnounceKeyChanges();
 }
 
@@ -89,7 +87,7 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
   RunReadOnly();
 }
 
-// A replica would not notice a client that writes at the primary before the merged versions arrive there.
+// Only the primary merges a rescue. A replica would miss the writes of clients that happen meanwhile.
 absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
   if (failover_ != nullptr && failover_->route().kind == Route::Kind::kTunnel) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
@@ -128,14 +126,14 @@ void RawNode::ProposeFirst(Write write) {
 }
 
 bool RawNode::IsOverloaded() const {
-  return replicator_->IsCongested() || replicator_->evictor().IsBehind();
+  return replicator().IsCongested() || replicator().evictor().IsBehind();
 }
 
 bool RawNode::MustDefer() const {
   return IsOverloaded() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
 }
 
-// Evictions and the writes of the peer may keep some commit unconfirmed all the time, hence the limit.
+// A long write waits for confirmations only until it is due, because evictions and merges may never pause.
 bool RawNode::MayRunFirstWaiting() const {
   if (waiting_.empty() || MustDefer()) return false;
   if (!waiting_.front().is_long) return true;
@@ -172,7 +170,7 @@ void RawNode::Run(Write write) {
   AnnounceKeyChanges();
 }
 
-// Runs after each write, so that a blocked reader sees an entry that the next write removes.
+// Runs after each write, so that a blocked reader sees a new entry before the next write can remove it.
 void RawNode::RunReadOnly() {
   while (!read_only_.empty()) {
     const uint64_t began_us = host_.now_us();
@@ -267,12 +265,11 @@ absl::Status RawNode::CommitAndFsync() {
 
 // Long steps.
 
-// A step without progress gets as long as an fsync. It may be one, because RocksDB syncs when it begins a new
-// log.
+// A step counts as hanging only after the time for an fsync, because RocksDB runs one when it begins a log.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
-  // The plan of a large undo sends no heartbeats, but is no hang.
+  // Failover::Step takes long while it plans a large undo. The node is then alive, but sends no heartbeats.
   if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();
   feed();
   return failover_->KeepAlive(NowMs());
@@ -292,7 +289,7 @@ const char* RawNode::WhyAbortCommand() const {
 // | a quarter of the reserve is spare  | deletions                                         |
 // | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
-  const std::optional<absl::Status> refusal = replicator_->WriteRefusal();
+  const std::optional<absl::Status> refusal = replicator().WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   if (space.are_files_deleted) {
     const bool has_room = space.spare_bytes > space.reserve_bytes;
@@ -311,7 +308,7 @@ void RawNode::ReportFreeSpace(const FreeSpace& space) {
 
 bool RawNode::MaySkipGroup() {
   return std::exchange(has_fsynced_, false) && NowMs() < began_ms_ + kShortFsyncMs &&
-         replicator_->held_replies().empty();
+         replicator().held_replies().empty();
 }
 
 uint64_t RawNode::NextTimeoutMs() const {

@@ -43,9 +43,9 @@ class TwoReleases {
     }
   }
 
-  const Replicator& at(testing::NodeIndex node) const { return cluster_.replicator(node); }
+  const ReplicatorView& at(testing::NodeIndex node) const { return cluster_.replicator(node); }
   const OutgoingLink& LinkOf(testing::NodeIndex node) const { return at(node).peers()[0].link(); }
-  std::vector<uint64_t> KeyCounts() const { return {at(0).data_state().keys, at(1).data_state().keys}; }
+  std::vector<uint64_t> KeyCounts() const { return {at(0).data().state().keys, at(1).data().state().keys}; }
 
  private:
   static std::vector<testing::NodeSpec> SpecsWith(ProtocolVersion of_b) {

@@ -23,7 +23,7 @@ constexpr uint64_t kBackgroundChunks = 4;
 constexpr uint64_t kBacklogWindows = 4;
 // Clients wait. One window of the unconfirmed pushes is already on its way.
 constexpr uint64_t kCongestedWindows = kBacklogWindows + 1;
-// The backlog gives up on the follower. Only writes that cannot wait, such as merges, lead here.
+// The backlog drops unconfirmed pushes, too. Only writes that cannot wait, such as merges, fill it so far.
 constexpr uint64_t kOverfullWindows = 2 * kBacklogWindows;
 
 // After this time, a peer that was too small gets another chance. Later writes may have replaced most of the
@@ -307,7 +307,7 @@ uint64_t Sender::NextTimeoutMs() const {
 // | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
 // | gap, other incarnation    | the first such answer                 | rewinds and resumes                |
 // | busy                      | the first such answer                 | postpones its catch-up             |
-// | fenced                    |                                       | stays; Replicator reacts              |
+// | fenced                    |                                       | stays; Exchange reacts                |
 // | unknown member or process | the connection is new                 | probes                             |
 // | storage                   |                                       | is refused, but gets tombstones    |
 // | any other                 |                                       | is refused                         |
@@ -569,7 +569,7 @@ void Sender::SendEarlyTombstones(Peer* peer) {
 }
 
 // A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which
-// rejects reads until it has all data (Replicator::IsFilling).
+// rejects reads until it has all data (Parts::IsFilling).
 bool Sender::IsLargeFirstCopy(const Peer& peer) const {
   if (data_->state().keys < options_.full_sync_keys_min || !peer.report().progress.empty()) return false;
   const VersionVector& known = peer.report().version_vector;

@@ -9,7 +9,7 @@
 
 namespace lamppost::kv {
 
-StateJudge::StateJudge(const Replicator* replicator, uint64_t now_ms)
+StateJudge::StateJudge(const ReplicatorView* replicator, uint64_t now_ms)
     : replicator_(*replicator), now_ms_(now_ms) {
   for (PeerIndex i = 0; i < replicator_.peers().size(); ++i) goals_[i] = {now_ms, now_ms};
 }
@@ -23,8 +23,7 @@ StateJudge::StateJudge(const Replicator* replicator, uint64_t now_ms)
 // | is damaged, or rejects writes          | kImpaired | the same                                   |
 // | otherwise                              | kNormal   | kServing                                   |
 //
-// A full node serves so that its clients can read and delete. A new node has nothing for them, so it stays in
-// kDiskFull.
+// A full node serves so that clients can read and delete. A new one has no data, so it stays in kDiskFull.
 NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>& answers) {
   now_ms_ = now_ms;
   NoteAnswers(answers);
@@ -117,7 +116,7 @@ bool StateJudge::HasBetterPeer() const {
 std::optional<NodeState> StateJudge::WhyUnready() const {
   if (replicator_.local_state().removed) return NodeState::kRemoved;
   // A node without peers decides before it handles its first write.
-  if (!replicator_.IsIncarnationDecided() && replicator_.member_count() > 1)
+  if (!replicator_.IsIncarnationDecided() && replicator_.members().count() > 1)
     return NodeState::kDecidingIncarnation;
   if (replicator_.readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
   if (replicator_.IsFilling()) return NodeState::kFilling;
