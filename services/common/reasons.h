@@ -84,6 +84,7 @@ inline constexpr char kKeyHasNul[] = "KEY_HAS_NUL";
 inline constexpr char kKeyInvalid[] = "KEY_INVALID";
 inline constexpr char kKeyNotUtf8[] = "KEY_NOT_UTF8";
 inline constexpr char kKeyRepeated[] = "KEY_REPEATED";
+inline constexpr char kKeyReserved[] = "KEY_RESERVED";
 inline constexpr char kKeyTooLong[] = "KEY_TOO_LONG";
 inline constexpr char kLauncherFailed[] = "LAUNCHER_FAILED";
 inline constexpr char kLauncherGone[] = "LAUNCHER_GONE";

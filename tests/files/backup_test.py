@@ -94,7 +94,6 @@ class RotationTest(unittest.TestCase):
         old = [f"2020-01-0{day}T000000Z.snapshot" for day in (1, 2)]
         for name in [*old, "2020-01-03T000000Z.empty.snapshot", "mine.snapshot"]:
             (self.backups / name).write_text("old")
-        self.node.cli("put", "@db0/scripts", "a cached script")
         self.rotate("--keep", 2)
         *kept, empty, mine = self.names()
         self.assertEqual((kept, mine), (old, "mine.snapshot"))
@@ -103,4 +102,4 @@ class RotationTest(unittest.TestCase):
         self.rotate("--keep", 2)
         *kept, new, mine = self.names()
         self.assertEqual(kept, old[1:])
-        self.assertEqual(self.node.cli("snapshot", "verify", self.backups / new, "-o", "raw"), "2\n")
+        self.assertEqual(self.node.cli("snapshot", "verify", self.backups / new, "-o", "raw"), "1\n")

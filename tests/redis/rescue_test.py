@@ -41,6 +41,7 @@ class LostStoreTest(ServerTest):
         b.stop()
         wait_until_in_sync(a)
         self.connect(a).pipeline("INCRBY paid 1000", "HINCRBY account paid 1000", MOVE, "SET new 1", "DEL deleted")
+        a.call("SCRIPT", "LOAD", "return 7")  # Neither the summary nor the file has the key of the scripts.
         self.lose_store_of_a()
         client = self.connect(b)
         client.pipeline("INCR paid", "HINCRBY account paid 1", MOVE, MOVE, "LTRIM running 0 0")
@@ -75,9 +76,11 @@ class LostStoreTest(ServerTest):
         b.stop()
         wait_until_in_sync(a)
         self.connect(a).pipeline("INCRBY ids 100", "SET rescued yes")
+        sha = a.call("SCRIPT", "LOAD", "return 7")
         self.lose_store_of_a()
         wait_until_protected(a, b)
-        self.assertEqual(b.json("rescue", self.store)["outcome"], "merged")
+        summary = b.json("rescue", self.store)
+        self.assertEqual((summary["outcome"], summary["keys"]), ("merged", 2))
         self.assertEqual(a.json("rescue", self.store)["outcome"], "nothing_lacking")
         self.assertIn("A lacks the writes of a rescue", b.log())
         self.assertEqual(b.call("INCR", "ids"), 111)
@@ -85,6 +88,7 @@ class LostStoreTest(ServerTest):
         b.cut_power()
         wait_until_in_sync(a)
         self.assertEqual(a.call("MGET", "ids", "rescued"), [b"111", b"yes"])
+        self.assertEqual(a.call("EVALSHA", sha, 0), 7)
 
     def test_without_writes_of_clients_it_merges_exactly_although_the_nodes_have_cleaned_up(self):
         a, b = self.a, self.b

@@ -35,6 +35,13 @@
 namespace lamppost::cli {
 namespace {
 
+// A merge carries the stored scripts, too. But no summary names them, and `load` would reject a file with
+// them.
+std::set<std::string> PublicKeysAmong(std::set<std::string> keys) {
+  std::erase_if(keys, kv::IsInternalKey);
+  return keys;
+}
+
 // The file.
 
 bool IsTakenPath(const std::string& path) {
@@ -75,12 +82,12 @@ class RescueExport {
         arguments.rescue.directory, [this](const kv::ReadableEntry& entry) { Add(entry); },
         store_.mutable_gaps());
     if (!read.ok()) return context_->ReportUsage(read.message());
-    summary_.shortcomings.affected = store_.AffectedKeys();
+    summary_.shortcomings.affected = PublicKeysAmong(store_.AffectedKeys());
     for (const std::string& key : collections_) WriteCollection(key);
     if (status_.ok()) status_ = file_->Commit();
     if (!status_.ok()) return context_->Report(status_);
     for (const auto& [key, record] : store_.RecordsBeforeUnconfirmed(0)) {
-      if (!kv::IsSystemKey(key)) summary_.shortcomings.unconfirmed.emplace(kv::OwnerOf(key));
+      if (!kv::IsInternalKey(key)) summary_.shortcomings.unconfirmed.emplace(kv::OwnerOf(key));
     }
     summary_.outcome = RescueOutcome::kExported;
     summary_.file = arguments.file;
@@ -90,7 +97,7 @@ class RescueExport {
  private:
   void Add(const kv::ReadableEntry& entry) {
     std::optional<kv::Version> version = store_.Add(entry);
-    if (!version || kv::IsSystemKey(entry.key)) return;
+    if (!version || kv::IsInternalKey(entry.key)) return;
     if (version->IsHeader() || kv::IsElementKey(entry.key)) {
       collections_.emplace(kv::OwnerOf(entry.key));
     } else if (version->value) {
@@ -251,8 +258,12 @@ class RescueAtNode {
     RescuePlan::Result plan = plan_->Finish();
     summary_.node_id = node_.node_id;
     summary_.may_lose_writes = plan.may_lose_writes;
-    summary_.shortcomings = std::move(plan.shortcomings);
+    summary_.shortcomings = {.unconfirmed = PublicKeysAmong(plan.shortcomings.unconfirmed),
+                             .affected = PublicKeysAmong(plan.shortcomings.affected),
+                             .concurrent = PublicKeysAmong(plan.shortcomings.concurrent),
+                             .undecodable = PublicKeysAmong(plan.shortcomings.undecodable)};
     if (plan.keys.empty()) return Print();
+    plan.keys = PublicKeysAmong(std::move(plan.keys));
     if (plan.is_too_late) return Save(plan.keys);
     std::optional<Failure> failure = Merge(plan);
     if (!failure) {

@@ -17,6 +17,8 @@
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/common/version.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
@@ -163,6 +165,12 @@ void FillRedis(const Replica& replica, v1::RedisStatus* redis) {
   redis->set_maxmemory_bytes(replica.options().eviction.live_bytes_max);
   redis->set_maxmemory_policy(NameOf(replica.options().eviction.policy));
   redis->set_maxmemory_reached(replica.evictor().IsFull());
+}
+
+// The store counts kScriptsKey among its keys, but clients do not see it.
+bool HasScripts(const StoreReader& store) {
+  const absl::StatusOr<std::optional<Version>> version = VersionReader(&store).Get(kScriptsKey);
+  return version.ok() && *version && !(*version)->IsTombstone();
 }
 
 }  // namespace
@@ -956,6 +964,7 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
 
 void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const {
   FillStatus(facts_, MonotonicMs(), *replica_, lags, response);
+  if (response->keys() > 0 && HasScripts(*storage_)) response->set_keys(response->keys() - 1);
   response->set_state(ToProto(Health()));
   if (faults_) response->set_link_faults(faults_->count());
   response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));

@@ -19,7 +19,7 @@ bool WatchScope::Includes(absl::string_view candidate) const {
   if (subject == Subject::kConflicts)
     return IsConflictKey(candidate) && absl::EndsWith(candidate, conflict_key_end);
   if (key) return candidate == *key;
-  return IsClientKey(candidate) && absl::StartsWith(candidate, prefix);
+  return IsClientKey(candidate) && !IsInternalKey(candidate) && absl::StartsWith(candidate, prefix);
 }
 
 KeyRange WatchScope::Keys() const {

@@ -148,7 +148,7 @@ void Ledger::VisitOpen(absl::string_view key, bool is_prefix,
 }
 
 bool Ledger::AddLoss(const std::string& stored_key, const Version& winner, const Version& loser) {
-  const bool is_conflict = Add(stored_key, winner, loser, /*is_undone=*/false);
+  const bool is_conflict = !IsInternalKey(stored_key) && Add(stored_key, winner, loser, /*is_undone=*/false);
   if (is_conflict) ++conflicts_;
   return is_conflict;
 }
@@ -307,6 +307,7 @@ void Ledger::AddEnded(const EndingElement& ending) {
 
 // Completes the conflict with its time.
 void Ledger::Queue(Conflict conflict) {
+  if (IsInternalKey(conflict.key)) return;
   const uint64_t unix_ms = group_->unix_ms;
   const Version& loser = conflict.loser;
   if (loser.IsTombstone() ? !conflict.winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;

@@ -55,9 +55,9 @@ void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point) {
   point->entries += static_cast<size_t>(std::count_if(
       entries.begin(), entries.end(), [](const KeyedVersion& entry) { return !IsElementKey(entry.key); }));
   for (const KeyedVersion& entry : entries) {
-    if (point->detail.empty() && IsSystemKey(entry.key))
+    if (point->detail.empty() && IsInternalKey(entry.key))
       point->detail = IsLedgerKey(entry.key) ? "a record of the conflict ledger" : "an internal record";
-    if (!IsClientKey(entry.key)) continue;
+    if (IsInternalKey(entry.key) || IsElementKey(entry.key)) continue;
     if (point->keys.size() == TracePoint::kKeysMax) break;
     const std::string& key = point->keys.emplace_back(Shortened(entry.key, kKeyShownBytesMax));
     if (point->keys.size() == 1)

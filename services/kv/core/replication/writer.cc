@@ -49,9 +49,9 @@ bool WritesMap(const Operation& operation) {
 
 // See DataState::client_writes. The cache of scripts is no data, and even a script that only reads fills it.
 bool IsOfClient(const Operation& operation) {
-  if (IsSystemKey(operation.key) || operation.Is<action::StoreMerge>()) return false;
+  if (IsInternalKey(operation.key) || operation.Is<action::StoreMerge>()) return false;
   const auto* removal = operation.As<action::RemoveExpired>();
-  return removal != nullptr ? removal->is_eviction : OwnerOf(operation.key) != kScriptsKey;
+  return removal == nullptr || removal->is_eviction;
 }
 
 // A request id names its event. Two writes of one event can give a collection the same version, so a

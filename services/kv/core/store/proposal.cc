@@ -40,6 +40,15 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
                    "request id; set request_id in each increment, load and write with a condition");
 }
 
+absl::Status CheckPublicKeys(const Proposal& proposal) {
+  const std::optional<ResolutionRequest>& request = proposal.resolution_request;
+  if (request && !request->is_prefix) return CheckPublicKey(request->key);
+  for (const Operation& operation : proposal.operations) {
+    if (IsInternalKey(operation.key)) return CheckPublicKey(operation.key);
+  }
+  return absl::OkStatus();
+}
+
 KeySet KeysOf(const Proposal& proposal) {
   KeySet keys;
   if (proposal.resolution_request) keys.AddAll();

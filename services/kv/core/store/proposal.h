@@ -72,6 +72,8 @@ struct Proposal {
 // Checks the operations or the resolution, and the request id. Errors as in limits.h. UNKNOWN
 // (REQUEST_ID_MISSING): it is a retry without an id, and must not run twice.
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
+// Applies CheckPublicKey to the keys of a gRPC client's write. A rescue may write other keys, too.
+absl::Status CheckPublicKeys(const Proposal& proposal);
 // Returns the keys whose unconfirmed writes the answer waits for at a pair. That includes an error, and the
 // replay of a request id. A resolution has all keys. REQUIRES: `transact` uses only the keys of `operations`.
 KeySet KeysOf(const Proposal& proposal);

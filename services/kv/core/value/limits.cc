@@ -116,6 +116,17 @@ bool IsClientKey(absl::string_view key) {
   return !IsSystemKey(key) && !IsElementKey(key);
 }
 
+bool IsInternalKey(absl::string_view key) {
+  return IsSystemKey(key) || OwnerOf(key) == kScriptsKey;
+}
+
+absl::Status CheckPublicKey(absl::string_view key) {
+  if (absl::Status status = CheckKey(key); !status.ok() || !IsInternalKey(key)) return status;
+  return InvalidInput(
+      reasons::kKeyReserved,
+      absl::StrCat("the key ", key, " is reserved for the scripts of Redis clients; use another key"));
+}
+
 absl::Status CheckStoredKey(absl::string_view key) {
   if (const std::optional<ElementKey> element = ParseElementKey(key)) {
     const bool is_valid = !HasFields(element->kind) || IsUtf8(element->name);

@@ -39,6 +39,11 @@ absl::Status CheckKey(absl::string_view key);
 bool IsSystemKey(absl::string_view key);
 // Whether the stored key is neither a system key nor that of an element.
 bool IsClientKey(absl::string_view key);
+// Whether the stored key is a system key, kScriptsKey or one of its elements. No list, count, watch or ledger
+// entry shows such a key to a client.
+bool IsInternalKey(absl::string_view key);
+// For a key that a gRPC call names. INVALID_ARGUMENT: KEY_RESERVED for an internal key, or as for CheckKey.
+absl::Status CheckPublicKey(absl::string_view key);
 // For entries from peers: a client key, the key of one of its elements, or a system key of a NUL and 1 to
 // kKeyBytesMax - 1 printable ASCII characters. KEY_INVALID, or errors as for CheckKey.
 absl::Status CheckStoredKey(absl::string_view key);

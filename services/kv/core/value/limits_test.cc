@@ -38,6 +38,13 @@ TEST(LimitsTest, RejectsInvalidKeys) {
   EXPECT_EQ(KeyReason("\xFF"), "KEY_NOT_UTF8");
 }
 
+TEST(LimitsTest, ReservesOnlyTheKeyOfTheScripts) {
+  EXPECT_EQ(ErrorReason(CheckPublicKey(kScriptsKey)), "KEY_RESERVED");
+  EXPECT_EQ(ErrorReason(CheckPublicKey(std::string("\0a", 2))), "KEY_HAS_NUL");
+  for (const char* key : {"scripts", "@db0/", "@db0/scripts%FF", "@db0/@db0/scripts", "@db1/scripts"})
+    EXPECT_TRUE(CheckPublicKey(key).ok()) << key;
+}
+
 TEST(LimitsTest, RejectsOversizedValuesAndInvalidUtf8Text) {
   Limits limits;
   limits.value_bytes_max = 4;

@@ -23,10 +23,8 @@ using Script = lua::Sandbox::Script;
 constexpr size_t kShaBytes = 40;
 constexpr uint64_t kStoredScriptsMax = 1000;
 
-// Returns null if a gRPC client has put another type under the key.
 Collection* OpenStoredScripts(const Call& call) {
-  const bool is_map = call.transaction.KindOf(kScriptsKey).value_or(Value::Kind::kMap) == Value::Kind::kMap;
-  return is_map ? call.transaction.Open(kScriptsKey, Value::Kind::kMap) : nullptr;
+  return call.transaction.Open(kScriptsKey, Value::Kind::kMap);
 }
 
 // As lua::Budget::check. A script shares the limits of its transaction.

@@ -144,7 +144,7 @@ void AddBlocker(const std::string& node_id, const std::string& address, std::str
 
 absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request,
                            v1::ExplainResponse* response) {
-  if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
+  if (absl::Status status = CheckPublicKey(request.key()); !status.ok()) return status;
   response->set_key(request.key());
   if (absl::Status status = ExplainCurrent(*store.Snapshot(), request, response); !status.ok()) return status;
   return ExplainRivals(store, request.key(), response);

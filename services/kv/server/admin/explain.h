@@ -15,7 +15,7 @@ namespace lamppost::kv {
 constexpr int kRivalsMax = 20;
 
 // Fills in the stored parts of an ExplainResponse: the key's version, its arrival and its conflicts.
-// INVALID_ARGUMENT as for CheckKey, DATA_LOSS. Thread-safe.
+// INVALID_ARGUMENT as for CheckPublicKey, DATA_LOSS. Thread-safe.
 absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request,
                            v1::ExplainResponse* response);
 

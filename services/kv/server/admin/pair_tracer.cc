@@ -79,7 +79,7 @@ void PairTracer::OnCall(ProposalId id, const Proposal& proposal) {
 
 // The undo then writes to the conflict ledger, so its note needs the counter from before that.
 void PairTracer::OnUndo(const std::string& stored_key) {
-  if (IsSystemKey(stored_key)) return;
+  if (IsInternalKey(stored_key)) return;
   if (undone_keys_.empty()) undo_counter_ = clock_.now();
   undone_keys_.emplace(OwnerOf(stored_key));
 }

@@ -246,7 +246,7 @@ void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
 // Only a collection needs a snapshot, which costs more than the second read of its header.
 absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRequest& request,
                      ReadSession* session, v1::GetResponse* response) {
-  if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
+  if (absl::Status status = CheckPublicKey(request.key()); !status.ok()) return status;
   TimedSnapshot view{nullptr, clock.UnixMs()};
   std::string buffer;
   absl::StatusOr<std::optional<RecordView>> record = FindRecord(store, request.key(), &buffer);
@@ -454,6 +454,7 @@ absl::Status ScanPage(const TimedSnapshot& view, const v1::ScanRequest& request,
   Page page(request, view, response);
   std::string last;
   for (; cursor->Valid(); cursor->Next()) {
+    if (IsInternalKey(cursor->key())) continue;
     const absl::StatusOr<ScannedKey> scanned = page.Read(cursor->key(), cursor->value());
     if (!scanned.ok()) return scanned.status();
     if (!page.HasRoomFor(*scanned)) {

@@ -290,6 +290,7 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
   if (!proposal.ok()) return proposal;
   proposal->is_retry |= is_repeated;
   if (absl::Status status = CheckProposal(*proposal, limits); !status.ok()) return status;
+  if (absl::Status status = CheckPublicKeys(*proposal); !status.ok()) return status;
   if (proposal->replicas > 1) {
     proposal->replicas_until_ms =
         MonotonicMs() + absl::ToInt64Milliseconds(WaitLimit(deadline - absl::Now(), kReplicasWaitMax));
@@ -343,7 +344,7 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
 }
 
 // Answers a Get. Does not wait for the request's session. `session`: computes the session of the response;
-// must be unused. Errors as for CheckKey and ReadCollection. Thread-safe.
+// must be unused. Errors as for CheckPublicKey and ReadCollection. Thread-safe.
 absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRequest& request,
                      ReadSession* session, v1::GetResponse* response);
 

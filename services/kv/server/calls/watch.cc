@@ -133,9 +133,11 @@ absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request) {
     spec.scope.subject = WatchScope::Subject::kConflicts;
     if (!request.key().empty()) spec.scope.conflict_key_end = ConflictKeyEnd(request.key());
   }
-  for (const std::string* text : {&request.prefix(), &request.key()}) {
-    if (text->empty()) continue;
-    if (absl::Status status = CheckKey(*text); !status.ok()) return status;
+  if (!request.prefix().empty()) {
+    if (absl::Status status = CheckKey(request.prefix()); !status.ok()) return status;
+  }
+  if (!request.key().empty()) {
+    if (absl::Status status = CheckPublicKey(request.key()); !status.ok()) return status;
   }
   spec.scope.prefix = request.prefix();
   if (!request.key().empty()) spec.scope.key = request.key();

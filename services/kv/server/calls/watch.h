@@ -111,7 +111,7 @@ struct WatchSpec {
 };
 
 // Checks a request. INVALID_ARGUMENT: WATCH_SCOPE_INVALID, PROGRESS_INTERVAL_INVALID, SESSION_INVALID, and
-// errors as for CheckKey if no key can match. Pure.
+// errors as for CheckPublicKey if no key can match. Pure.
 absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request);
 
 // Builds the response that reports these versions, after CompleteWatched. `reached`: covers everything that

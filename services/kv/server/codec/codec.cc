@@ -697,7 +697,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
   if (!request.key().empty()) {
     if (!request.prefix().empty())
       return InvalidInput(reasons::kConflictScopeInvalid, "set either key or prefix, not both");
-    if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
+    if (absl::Status status = CheckPublicKey(request.key()); !status.ok()) return status;
   }
   const absl::StatusOr<std::string> start = StartOf(request);
   if (!start.ok()) return start.status();

@@ -87,7 +87,7 @@ void ToProto(const Version& version, v1::DetailedVersion* message);
 void ToProto(const Conflict& conflict, v1::Conflict* message);
 
 // Reads the requested page of the conflict ledger. INVALID_ARGUMENT: PAGE_TOKEN_INVALID,
-// CONFLICT_SCOPE_INVALID, and errors as for CheckKey. DATA_LOSS if the data is damaged. Thread-safe.
+// CONFLICT_SCOPE_INVALID, and errors as for CheckPublicKey. DATA_LOSS if the data is damaged. Thread-safe.
 absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request, uint64_t now_unix_ms,
                           v1::ListConflictsResponse* response);
 
