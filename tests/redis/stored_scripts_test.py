@@ -46,7 +46,8 @@ class OneNodeTest(ServerTest):
         writes = {"Put": {**key, "value": text}, "Delete": key, "Increment": key, "Expire": {**key, "ttl": "1s"},
                   "UpdateMap": {**key, "put": {"a": text}}, "UpdateSet": {**key, "add": ["a"]}}
         operations = [{name[0].lower() + name[1:]: request} for name, request in writes.items()]
-        operations += [{"load": {**key, "replace": True, "elements": {"type": "VALUE_TYPE_SET", "elements": [{"name": "YQ=="}]}}},
+        elements = {"type": "VALUE_TYPE_SET", "elements": [{"name": "YQ=="}]}
+        operations += [{"load": {**key, "replace": True, "elements": elements}},
                        {"check": {**key, "condition": {"exists": True}}}]
         calls = [*((f"KvService/{name}", request) for name, request in writes.items()),
                  *(("KvService/Write", {"operations": [{"delete": {"key": "a"}}, each]}) for each in operations),
@@ -60,8 +61,9 @@ class OneNodeTest(ServerTest):
 
     def test_the_scripts_survive_the_deletion_of_their_prefix_and_a_backup(self):
         self.node.cli("del", "--prefix", "@db", "--yes")
-        snapshot, restored = self.folder() / "snapshot", self.enterContext(RedisNode("R"))
-        self.node.cli("snapshot", "save", snapshot)
+        backups, restored = self.folder(), self.enterContext(RedisNode("R"))
+        self.node.cli("snapshot", "rotate", backups)
+        [snapshot] = backups.glob("*.empty.snapshot")  # Scripts are no data of clients.
         PROGRAMS.run("snapshot", "restore", snapshot, "--data-dir", restored.data, "--id", "R")
         start(restored)
         self.assertEqual(restored.call("EVALSHA", self.sha, 0), 7)
