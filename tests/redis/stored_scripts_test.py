@@ -2,8 +2,8 @@
 
 import json
 
-from tests.redis.servers import RedisNode, ServerTest, TwoPrimariesTest
 from tests.support.nodes import PROGRAMS, start
+from tests.support.servers import RedisNode, ServerTest, TwoPrimariesTest
 
 KEY = "@db0/scripts"
 API = "lamppost.kv.v1."
