@@ -6,9 +6,25 @@
     client.put("x", "10")
     client.get("x")                          # "10"
     client.call("add", {"a": 1, "b": 2})     # 3
+
+Only the names in __all__, their members without an underscore, and the generated messages are public.
 """
 
-from lamppost.client import Changed, Changes, Client, Collection, Conflict, Entry, Equals, If, MapUpdate, SetUpdate, Version
+from lamppost._client import (
+    Changed,
+    Changes,
+    Client,
+    Collection,
+    Conflict,
+    Entry,
+    Equals,
+    If,
+    MapUpdate,
+    SetUpdate,
+    Version,
+)
+from lamppost._lock import Lock, lock_holder
+from lamppost._session import Session
 from lamppost.errors import (
     ConditionFailed,
     Error,
@@ -19,8 +35,6 @@ from lamppost.errors import (
     OutcomeUnknown,
     ReplicasPending,
 )
-from lamppost.lock import Lock, lock_holder
-from lamppost.session import Session
 
 __all__ = [
     "Changed",

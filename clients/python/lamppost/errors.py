@@ -4,6 +4,17 @@ from typing import Optional
 
 import grpc
 
+__all__ = [
+    "ConditionFailed",
+    "Error",
+    "FunctionFailed",
+    "LockLost",
+    "LockNotAcquired",
+    "NotDone",
+    "OutcomeUnknown",
+    "ReplicasPending",
+]
+
 
 class Error(Exception):
     """The base class."""

@@ -10,7 +10,7 @@ import unittest
 import uuid
 
 import lamppost
-from lamppost import request_ids
+from lamppost import _request_ids as request_ids
 from servers import ServerTest, pair, pair_with_witness
 from tests.support.nodes import TIMEOUT_S, FunctionServer, Node, reserve_port, wait_for
 

@@ -11,9 +11,9 @@ import unittest
 from unittest import mock
 
 import lamppost
-from lamppost.connection import Connection
-from lamppost.failure import Code, Failure
-from lamppost.watch import Watch
+from lamppost._connection import Connection
+from lamppost._failure import Code, Failure
+from lamppost._watch import Watch
 from servers import ServerTest, SharedPairTest, pair
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, reserve_port, wait_for
 
@@ -31,7 +31,7 @@ class LockTest(SharedPairTest):
         self.pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(4))  # Ends after the clients have closed.
         super().setUp()
         self.skipped_s = 0
-        self.enterContext(mock.patch("lamppost.lock._now", lambda: time.monotonic() + self.skipped_s))
+        self.enterContext(mock.patch("lamppost._lock._now", lambda: time.monotonic() + self.skipped_s))
 
     def lock(self, **options):
         return self.client.lock(self.key, **{"ttl_s": TTL_S, **options})
@@ -41,7 +41,7 @@ class LockTest(SharedPairTest):
 
     def start_waiter(self, **options):
         """Returns the future of a lock, once its waiter watches the key."""
-        with mock.patch("lamppost.lock.Watch", wraps=Watch) as watch:
+        with mock.patch("lamppost._lock.Watch", wraps=Watch) as watch:
             future = self.pool.submit(self.lock, **options)
             wait_for("the waiter's watch", lambda: watch.called or future.done())
         return future
@@ -181,7 +181,7 @@ class LockTest(SharedPairTest):
             return Watch(*arguments)
 
         self.client.put(self.key, value_of_other(TTL_S * 1000))
-        with mock.patch("lamppost.lock.Watch", side_effect=open_late) as watch, self.assertLogs("lamppost") as log:
+        with mock.patch("lamppost._lock.Watch", side_effect=open_late) as watch, self.assertLogs("lamppost") as log:
             self.lock().release()
         self.assertRegex("".join(log.output), "too old|collected")
 
@@ -265,7 +265,7 @@ def fork_while_holding(address, key):
             client.write({key + "/child": "1"}, guard=lock)
             os._exit(0)
         assert os.waitpid(child, 0)[1] == 0
-        with mock.patch("lamppost.lock._now", return_value=lamppost.lock._now() + TTL_S / 5):
+        with mock.patch("lamppost._lock._now", return_value=lamppost._lock._now() + TTL_S / 5):
             wait_for("a renewal", lambda: client.entry(key).version.counter != lock.token)
 
 

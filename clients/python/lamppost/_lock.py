@@ -26,14 +26,14 @@ import threading
 import time
 from typing import Any, Callable, NamedTuple, Optional
 
-from lamppost.connection import Connection, Kind
+from lamppost._connection import Connection, Kind
+from lamppost._failure import Failure
+from lamppost._fork import GUARD
+from lamppost._link import KV_METHODS
+from lamppost._watch import Watch
 from lamppost.errors import ConditionFailed, Error, LockLost, LockNotAcquired, NotDone, OutcomeUnknown
-from lamppost.failure import Failure
-from lamppost.fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.kv.v1 import status_pb2
-from lamppost.link import KV_METHODS
-from lamppost.watch import Watch
 
 _log = logging.getLogger("lamppost")
 

@@ -12,9 +12,8 @@ from typing import Any, Callable, Dict, Iterable, List, Optional, Set, Union
 import grpc
 from google.protobuf.descriptor import MethodDescriptor
 
-from lamppost import request_ids
-from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
-from lamppost.failure import (
+from lamppost import _request_ids as request_ids
+from lamppost._failure import (
     CONDITION_FAILED,
     REPLICAS_PENDING,
     Failure,
@@ -23,10 +22,11 @@ from lamppost.failure import (
     OtherNode,
     OtherStore,
 )
-from lamppost.fork import GUARD
-from lamppost.link import Address, Link
-from lamppost.server import Server
-from lamppost.session import Session
+from lamppost._fork import GUARD
+from lamppost._link import Address, Link
+from lamppost._server import Server
+from lamppost._session import Session
+from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
 
 Addresses = Union[str, Iterable[str]]
 # Makes an attempt on a link of a server within a number of seconds. Returns the response, or raises Failure.
@@ -239,7 +239,7 @@ class _Operation:
         if server is not self._connection.servers[0] and hasattr(response, "session"):
             with GUARD.lock:
                 server.seen = server.seen or Session()
-                server.seen.merge(response.session)
+                server.seen._merge(response.session)
         return response
 
     def _check(self, server: Server, link: Link) -> None:
@@ -271,10 +271,10 @@ class _Operation:
             seen = other.seen
             if seen is None or other.is_avoided:
                 continue
-            session = seen.message()
+            session = seen._message()
             link.await_session(session, timeout_s)
             with GUARD.lock:
-                if other.seen is seen and seen.message() == session:  # Another thread may have added to it.
+                if other.seen is seen and seen._message() == session:  # Another thread may have added to it.
                     other.seen = None
 
     def _record(self, server: Server, failure: Failure, attempts: int) -> None:

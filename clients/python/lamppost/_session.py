@@ -5,7 +5,7 @@ from typing import Dict, Optional, Tuple, Union
 
 from google.protobuf.message import DecodeError
 
-from lamppost.fork import GUARD
+from lamppost._fork import GUARD
 from lamppost.kv.v1 import types_pb2
 
 _Counters = Dict[Tuple[str, int], int]  # By node id and incarnation.
@@ -28,36 +28,36 @@ class Session:
         except (ValueError, DecodeError) as error:
             raise ValueError("not a stored session: pass the result of str(session) or bytes(session)") from error
         self._counters: _Counters = {}
-        self.merge(message)
+        self._merge(message)
         has_two_entries_each = len(message.version_vector) > len(self._counters)  # See __bytes__.
         self._watch_start: Optional[_Counters] = _from_message(message) if has_two_entries_each else None
 
-    def merge(self, session: types_pb2.Session) -> None:
+    def _merge(self, session: types_pb2.Session) -> None:
         with GUARD.lock:
             for entry in session.version_vector:
                 origin = (entry.origin.node_id, entry.origin.incarnation)
                 self._counters[origin] = max(entry.counter, self._counters.get(origin, 0))
 
-    def message(self) -> types_pb2.Session:
+    def _message(self) -> types_pb2.Session:
         with GUARD.lock:
             return _to_message(self._counters)
 
     @property
-    def has_watch_start(self) -> bool:
+    def _has_watch_start(self) -> bool:
         return self._watch_start is not None
 
-    def set_watch_start(self, session: types_pb2.Session) -> None:
+    def _set_watch_start(self, session: types_pb2.Session) -> None:
         with GUARD.lock:
-            self.merge(session)
+            self._merge(session)
             self._watch_start = _from_message(session)
 
-    def watch_start(self) -> types_pb2.Session:
+    def _start_of_watch(self) -> types_pb2.Session:
         with GUARD.lock:
-            return self.message() if self._watch_start is None else _to_message(self._watch_start)
+            return self._message() if self._watch_start is None else _to_message(self._watch_start)
 
     def __bytes__(self) -> bytes:
         with GUARD.lock:
-            message = self.message()
+            message = self._message()
             if self._watch_start is not None:  # Each origin gets a second entry, which may be 0.
                 message.MergeFrom(_to_message({**dict.fromkeys(self._counters, 0), **self._watch_start}))
         return message.SerializeToString()

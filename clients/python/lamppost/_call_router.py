@@ -14,14 +14,14 @@ import contextlib
 import time
 from typing import Any, Dict, Iterator
 
-from lamppost import request_ids
-from lamppost.connection import Connection, Kind
+from lamppost import _request_ids as request_ids
+from lamppost._connection import Connection, Kind
+from lamppost._failure import REQUEST_STORE_MISMATCH, Failure, NoFunctions, OtherStore, StoreReplaced
+from lamppost._fork import GUARD
+from lamppost._link import Link
+from lamppost._server import Server
 from lamppost.errors import OutcomeUnknown
-from lamppost.failure import REQUEST_STORE_MISMATCH, Failure, NoFunctions, OtherStore, StoreReplaced
-from lamppost.fork import GUARD
-from lamppost.link import Link
 from lamppost.rpc.v1 import function_service_pb2 as rpc
-from lamppost.server import Server
 
 _METHODS = rpc.DESCRIPTOR.services_by_name["FunctionService"].methods_by_name
 _ETCD_STORE_PREFIX = "etcd-"

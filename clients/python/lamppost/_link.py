@@ -13,8 +13,8 @@ import grpc
 from google.protobuf import empty_pb2, symbol_database, wrappers_pb2
 from google.protobuf.descriptor import MethodDescriptor
 
-from lamppost.failure import NO_ANSWER, Code, Failure, Interruption, Silence, Witness
-from lamppost.fork import GUARD
+from lamppost._failure import NO_ANSWER, Code, Failure, Interruption, Silence, Witness
+from lamppost._fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.kv.v1 import status_pb2, types_pb2
 

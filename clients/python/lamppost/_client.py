@@ -9,16 +9,16 @@ from typing import AbstractSet, Any, Dict, Iterable, Iterator, List, Mapping, Na
 import grpc
 from google.protobuf import duration_pb2, json_format
 
-from lamppost.call_router import CallRouter
-from lamppost.connection import Addresses, Connection, Kind
+from lamppost._call_router import CallRouter
+from lamppost._connection import Addresses, Connection, Kind
+from lamppost._link import KV_METHODS
+from lamppost._lock import Lock, acquire
+from lamppost._session import Session
+from lamppost._watch import Watch
 from lamppost.errors import ConditionFailed, FunctionFailed, NotDone, OutcomeUnknown
 from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2, types_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
-from lamppost.link import KV_METHODS
-from lamppost.lock import Lock, acquire
 from lamppost.rpc.v1 import function_service_pb2 as rpc
-from lamppost.session import Session
-from lamppost.watch import Watch
 
 FieldValue = Union[str, bytes]
 # Reads return a map as a dict, and a set as a set.
@@ -465,7 +465,7 @@ class Client:
         """
         request = kv.WatchRequest(prefix=prefix)
         if since is not None:
-            request.session.CopyFrom(since.watch_start())
+            request.session.CopyFrom(since._start_of_watch())
         messages = Watch(self._store, request, min(timeout_s, _FOREVER_S)).messages()
 
         def changes(first: kv.WatchResponse) -> Iterator[Changes]:
@@ -475,7 +475,7 @@ class Client:
                     awaits_mark = not message.consistent
                     yield Changes((_entry(event.key, event) for event in message.events), message.consistent)
                 if since is not None:
-                    since.set_watch_start(message.session)
+                    since._set_watch_start(message.session)
 
         return changes(next(messages))  # The watch starts now, and not with the first iteration.
 
@@ -507,8 +507,8 @@ class Client:
             page = self._call(method, request, session)
             # The later pages lack changes of the first one, so a watch must start here. A Get may belong to a scan.
             if session is not None and not request.page_token:
-                if method == "Scan" or (method == "Get" and page.next_page_token and not session.has_watch_start):
-                    session.set_watch_start(page.session)
+                if method == "Scan" or (method == "Get" and page.next_page_token and not session._has_watch_start):
+                    session._set_watch_start(page.session)
             yield page
             request.page_token = page.next_page_token
             if not request.page_token:
@@ -517,10 +517,10 @@ class Client:
     def _call(self, method: str, request: Any, session: Optional[Session], kind: Kind = Kind.READ, node: str = "") -> Any:
         session = session or self._session
         if session is not None:
-            request.session.CopyFrom(session.message())
+            request.session.CopyFrom(session._message())
         response = self._store.call_method(_STORE_METHODS[method], kind, request, node)
         if session is not None and hasattr(response, "session"):
-            session.merge(response.session)
+            session._merge(response.session)
         return response
 
     def close(self) -> None:

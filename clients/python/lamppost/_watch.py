@@ -6,13 +6,13 @@ import threading
 import time
 from typing import Iterator, Tuple
 
-from lamppost.connection import Connection, Kind
+from lamppost._connection import Connection, Kind
+from lamppost._failure import Code, Failure, Silence
+from lamppost._fork import GUARD
+from lamppost._link import KV_METHODS, Link
+from lamppost._server import Server
 from lamppost.errors import Error
-from lamppost.failure import Code, Failure, Silence
-from lamppost.fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
-from lamppost.link import KV_METHODS, Link
-from lamppost.server import Server
 
 _PROGRESS_INTERVAL_S = 1
 # A stream without a message for this long counts as broken. A large message on a slow network looks the same, so the

@@ -7,10 +7,10 @@ import time
 import weakref
 from typing import Iterator, List, Optional
 
-from lamppost.failure import Failure, Interruption
-from lamppost.fork import GUARD
-from lamppost.link import Address, Link
-from lamppost.session import Session
+from lamppost._failure import Failure, Interruption
+from lamppost._fork import GUARD
+from lamppost._link import Address, Link
+from lamppost._session import Session
 
 _CHECK_INTERVAL_S = 1.0
 _CHECK_TIMEOUT_S = 2.0
