@@ -226,10 +226,12 @@ class Server(Process):
             return True
         return False
 
+    def metrics_page(self):
+        return _read_page(self.host, self.metrics_port, "metrics")
+
     def metrics(self):
         """Returns the value of each series."""
-        page = _read_page(self.host, self.metrics_port, "metrics")
-        return {name: float(value) for name, value in re.findall(r"(?m)^(\w.*) (\S+)$", page)}
+        return {name: float(value) for name, value in re.findall(r"(?m)^(\w.*) (\S+)$", self.metrics_page())}
 
     def metric(self, name):
         """Returns the value of a series, or 0 if the server does not report it."""

@@ -6,6 +6,7 @@
 # 7908. Writes data directories, a snapshot, Sync messages and their expected contents into
 # tests/compatibility/VERSION. The protos of this checkout become the baseline of buf breaking,
 # tests/compatibility/protos.binpb. Commit both before you tag the release.
+# Also records the stable options, exit codes, JSON fields, reasons and metrics in tests/compatibility/interface.txt.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
@@ -15,6 +16,7 @@ need_packages fixtures
 find_buf || die "cannot record the protos without buf: $WHY_NO_BUF"
 find_grpc_python || die "cannot record Sync messages without grpcio: $WHY_NO_GRPC_PYTHON"
 package=${PACKAGE:-$(./run package | sed -n '/\.tar\.gz$/p')}
+python3 -B -m tests.compatibility.interface "$package"
 folder=$("$GRPC_PYTHON" -B -m tests.compatibility.record "$package")
 "$BUF" build --exclude-source-info --output tests/compatibility/protos.binpb
 echo "$folder"
