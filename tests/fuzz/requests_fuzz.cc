@@ -176,7 +176,7 @@ void CheckScan(absl::string_view bytes) {
 
 void CheckGet(absl::string_view bytes) {
   kv::v1::GetRequest request;
-  if (!Parse(bytes, &request) || !kv::CheckKey(request.key()).ok()) return;
+  if (!Parse(bytes, &request) || !kv::CheckPublicKey(request.key()).ok()) return;
   FUZZ_CHECK(!request.key().empty() && !kv::IsKeyTooLong(request.key()),
              "accepted a key that is empty or too long");
   FUZZ_CHECK(request.key().find('\0') == std::string::npos, "accepted a key with a NUL");
