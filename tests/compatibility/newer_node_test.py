@@ -26,6 +26,10 @@ WATCH_S = 3.5
 KV = "lamppost.kv.v1.KvService/"
 
 
+def health_of(node):
+    return " ".join(node.cli("health", exit_codes=VERDICTS[1:]).split())
+
+
 def send_news(newer, word):
     (newer.folder / "next").write_text(word)
     (newer.folder / "next").rename(newer.folder / "news")
@@ -100,7 +104,7 @@ class NewerNodeTest(ServerTest):
     def test_a_distant_version_makes_no_second_primary(self):
         for is_newer_primary, has_witness in (True, False), (False, False), (False, True):
             options = ("--witness", self.start_witness().address) if has_witness else WAIT
-            with self.subTest(is_newer_primary=is_newer_primary, has_witness=has_witness), self.pair(*options) as (a, b):
+            with self.subTest(is_newer_primary=is_newer_primary, options=options), self.pair(*options) as (a, b):
                 primary, other = (b, a) if is_newer_primary else (a, b)
                 make_primary(primary, [a, b])
                 other.stop()
@@ -109,8 +113,7 @@ class NewerNodeTest(ServerTest):
                 other.start()
                 wait_for("the warnings", lambda: all("cannot work with" in node.log() for node in (a, b)))
                 self.assert_only_primary(primary, other)
-                self.assertRegex(" ".join(a.cli("health", exit_codes=VERDICTS[1:]).split()),
-                                 "too new: it needs at least protocol version .* Run the same release at both nodes")
+                self.assertRegex(health_of(a), "too new: it needs at least protocol version .* Run the same release")
                 with self.assertRaisesRegex(AssertionError, "still answers"):
                     other.cli("hand-over", "--force", other.id, "--yes")
                 send_news(b, "")
@@ -130,7 +133,7 @@ class NewerNodeTest(ServerTest):
                                                   condition={"version": found["version"]}))
             a.start()
             wait_for("the refusal", lambda: re.search("may not serve clients.*incompatible release", a.log()))
-            self.assertIn("a record from an incompatible release", " ".join(a.cli("health", exit_codes=VERDICTS).split()))
+            self.assertIn("a record from an incompatible release", health_of(a))
             self.assertEqual(witness.post(KV + "Get", key=key)["value"], distant)
             a.cli("hand-over", "--force", "A", "--yes")
             self.assertEqual(a.call("INCR", "id"), 1)

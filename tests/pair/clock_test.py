@@ -65,7 +65,8 @@ class ForgedClockTest(ServerTest):
     def test_no_stream_moves_the_clock(self):
         node = self.start_node()
         for method in (KV + "BulkWrite", KV + "Watch", ADMIN + "Snapshot", ADMIN + "Trace",
-                       "lamppost.kv.internal.v1.ReplicationService/Sync", "lamppost.kv.internal.v1.ReplicationService/Vouch"):
+                       "lamppost.kv.internal.v1.ReplicationService/Sync",
+                       "lamppost.kv.internal.v1.ReplicationService/Vouch"):
             stream(node, method, counter_in(DAY_S))
             self.assertLess(lead_s(node), 1, method)
 
