@@ -290,8 +290,10 @@ class ObservedScript : public kv::testing::Script {
     for (NodeIndex to = 0; to < cluster().size(); ++to) {
       const kv::LinkFault fault = cluster().FaultOf(node, to);
       if (!fault.IsNone())
-        faults.push_back(
-            {{"to", Id(to)}, {"cut", fault.cut}, {"delayMs", fault.delay_ms}, {"drop", fault.drop}});
+        faults.push_back({{"to", Id(to)},
+                          {"cut", fault.cut},
+                          {"delay", DurationJson(static_cast<int64_t>(fault.delay_ms))},
+                          {"drop", fault.drop}});
     }
     return faults;
   }

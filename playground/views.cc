@@ -1,6 +1,7 @@
 #include "playground/views.h"
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
@@ -147,12 +148,17 @@ Json PeerJson(const kv::Peer& peer, const Versions& versions, uint64_t unix_ms) 
   return {{"nodeId", peer.address()},
           {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.link().state())])},
           {"detail", peer.link().detail()},
-          {"clockOffsetMs", peer.clock_offset().ms()},
-          {"lagWrites", missing},
-          {"lagMs", unix_ms - oldest_ms}};
+          {"clockOffset", DurationJson(peer.clock_offset().ms())},
+          {"lagKeys", missing},
+          {"lag", DurationJson(static_cast<int64_t>(unix_ms - oldest_ms))}};
 }
 
 }  // namespace
+
+std::string DurationJson(int64_t ms) {
+  return absl::StrCat(ms < 0 ? "-" : "", std::abs(ms) / 1000, ".",
+                      absl::Dec(std::abs(ms) % 1000, absl::kZeroPad3), "s");
+}
 
 Event EventOf(Event::Kind kind, kv::TracePoint point) {
   Event event;

@@ -21,6 +21,9 @@ diagram::Event MarkOf(const kv::Conflict& conflict, uint64_t counter);
 // Returns the versions in a batch that the node itself has written, by counter.
 std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch& batch);
 
+// Returns protobuf's JSON form of a Duration, such as "1.500s".
+std::string DurationJson(int64_t ms);
+
 // Returns a running node as JSON: {"status", "entries": [[key, entry]…], "conflicts"}, with the parts that
 // clients/console/state.js reads. `counter`: of its clock. `data`: a cursor over all of Space::kData.
 // unix_ms: the node's wall clock.

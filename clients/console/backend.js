@@ -11,6 +11,7 @@ import {
   isPair,
   isStale,
   listOf,
+  protoDurationOf,
   serving,
   shortened,
   textOf,
@@ -121,7 +122,7 @@ export class Backend {
       case 'cut':
         return setFault({ cut: true });
       case 'delay':
-        return setFault({ delayMs: parseInt(text, 10) });
+        return setFault({ delay: protoDurationOf(parseInt(text, 10)) });
       case 'lose':
         return setFault({ drop: parseInt(text, 10) / 100 });
       case 'mend':
@@ -135,7 +136,8 @@ export class Backend {
       case 'pause':
         return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true } });
       case 'resume':
-        return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true, forMs: 1 } }); // Keeps other faults.
+        // Keeps other faults.
+        return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true, duration: '0.001s' } });
       case 'session':
         return void (this.#saved.session = node === 'on' ? mergeSessions() : undefined);
       default:

@@ -13,6 +13,7 @@ import {
   isHeld,
   isPaused,
   isTime,
+  msOf,
   peerOf,
   relayOf,
   shortened,
@@ -52,7 +53,7 @@ function lookOf(a, b) {
   const states = peers.map(({ state }) => enumWord(state)).filter((state) => state !== 'live');
   const lag = Math.max(
     0,
-    ...peers.filter(({ lagMs }) => lagMs >= NOTABLE_LAG_MS).map(({ lagWrites }) => lagWrites ?? 0),
+    ...peers.filter((peer) => msOf(peer.lag) >= NOTABLE_LAG_MS).map(({ lagKeys }) => lagKeys ?? 0),
   );
   const isOff = [a, b].some(isPaused) || peers.length === 0;
   const condition = fault || (isOff ? '' : states[0]);
@@ -106,8 +107,8 @@ function placeNodes(nodes, height) {
 function describeDirection(from, to) {
   const peer = peerOf(from, to);
   const lag =
-    peer?.lagWrites > 0
-      ? `${to.id} has not confirmed ${countOf(peer.lagWrites, 'key')} for ${durationOf(peer.lagMs)}`
+    peer?.lagKeys > 0
+      ? `${to.id} has not confirmed ${countOf(peer.lagKeys, 'key')} for ${durationOf(msOf(peer.lag))}`
       : 'no lag';
   const facts = peer ? [describeFault(faultOf(from, to)), enumWord(peer.state), peer.detail, lag] : ['unknown'];
   return `${from.id} → ${to.id}: ${facts.filter(Boolean).join(', ')}. `;
@@ -149,13 +150,13 @@ export class ClusterView {
     const { state } = this.#page;
     const links = state.nodes.flatMap((from) => state.nodes.map((to) => ({ from, to, fault: faultOf(from, to) })));
     const link = links.find(
-      ({ from, to, fault }) => (fault?.cut || fault?.delayMs > RELAY_MS) && relayOf(state, from, to),
+      ({ from, to, fault }) => (fault?.cut || msOf(fault?.delay) > RELAY_MS) && relayOf(state, from, to),
     );
     if (!link) return false;
     const { from, to, fault } = link;
     const [verb, ...command] = fault.cut
       ? ['Cut', 'cut', to.id, '*']
-      : ['Delay', 'delay', to.id, '*', `${fault.delayMs}ms`];
+      : ['Delay', 'delay', to.id, '*', `${msOf(fault.delay)}ms`];
     return make(
       'div',
       { id: 'relay', class: 'row' },

@@ -1,7 +1,7 @@
 // The functions of the function servers: a form for each function, and the latest calls of all clients.
 import { newRequestId } from './backend.js';
 import { button, byId, card, hint, make, row, table } from './elements.js';
-import { durationOf, enumWord, shortened } from './state.js';
+import { durationOf, enumWord, msOf, shortened } from './state.js';
 import { inexactNumberOf } from './values.js';
 
 const PAGE_SIZE = 10;
@@ -263,7 +263,8 @@ export class FunctionsView {
       this.#opened = isOpen ? undefined : key;
       this.#page.render();
     };
-    const cells = [enumWord(call.state), call.attempts, durationOf(call.durationMs), shortened(summaryOf(call), 30)];
+    const duration = durationOf(msOf(call.duration));
+    const cells = [enumWord(call.state), call.attempts, duration, shortened(summaryOf(call), 30)];
     const facts = [
       ['request id', call.requestId],
       ['received', call.receivedAt],

@@ -1,13 +1,13 @@
 // Describes the health of single members and of the witness, with the four words of docs/reference/health.md. The
 // verdict on the whole cluster comes from `lamppost console`. No side effects; state.js describes the state.
-import { answering, enumWord, listOf, peerOf } from './state.js';
+import { answering, enumWord, listOf, msOf, peerOf } from './state.js';
 
 const BEHIND_MS = 1000;
 const STARTING_MS = 10_000; // Peers need a moment to connect to a restarted node.
 
 const wordOf = ({ health = '' } = {}) => health.replace('HEALTH_', '').replace('_', ' ').toLowerCase();
 const namesOf = (nodes) => listOf(nodes.map(({ id }) => id));
-const isStarting = ({ status }) => (status.uptimeMs ?? 0) < STARTING_MS;
+const isStarting = ({ status }) => msOf(status.uptime) < STARTING_MS;
 
 // The nodes, and the peers that the console has no address of, because they have never answered.
 export function membersOf(state) {
@@ -34,19 +34,19 @@ export const witnessesOf = (state, node) =>
 export function lagMsOf(state, node) {
   const witnesses = witnessesOf(state, node);
   const judges = witnesses.length > 0 ? witnesses : answering(state);
-  return Math.max(0, ...judges.map((other) => peerOf(other, node)?.lagMs ?? 0));
+  return Math.max(0, ...judges.map((other) => msOf(peerOf(other, node)?.lag)));
 }
 
 // The nodes decide whether a lag counts, so that the console and `lamppost status` agree.
-const msIfBehind = (peer, field) => (wordOf(peer) === 'behind' ? (peer[field] ?? 0) : 0);
+const msIfBehind = (peer, field) => (wordOf(peer) === 'behind' ? msOf(peer[field]) : 0);
 
 // How long the node has lacked a write of a peer that reaches it. An unreachable peer may have relayed its writes.
 const backlogMsOf = (state, node) =>
   Math.max(
     0,
     ...witnessesOf(state, node).flatMap((other) => [
-      msIfBehind(peerOf(other, node), 'lagMs'),
-      msIfBehind(peerOf(node, other), 'leadMs'),
+      msIfBehind(peerOf(other, node), 'lag'),
+      msIfBehind(peerOf(node, other), 'lead'),
     ]),
   );
 
@@ -64,7 +64,8 @@ export function healthOfMember(state, node) {
       : node.status.state !== 'NODE_STATE_SERVING' && enumWord(node.status.state);
   if (diverged.length > 0) return { tone: 'bad', word: 'diverged', detail: `from ${namesOf(diverged)}` };
   if (waiting.includes(node.id)) return { tone: 'warning', word: 'waits', detail };
-  if (node.status.filling || backlogMsOf(state, node) >= BEHIND_MS) return { tone: 'warning', word: 'behind', detail };
+  const isFilling = node.status.state === 'NODE_STATE_FILLING';
+  if (isFilling || backlogMsOf(state, node) >= BEHIND_MS) return { tone: 'warning', word: 'behind', detail };
   if (cut.length === 0) return { tone: 'good', word: 'in sync', detail };
   return serving.includes(node.id) ? { tone: 'good', word: 'serves', detail } : { tone: 'warning', word: 'runs', detail };
 }

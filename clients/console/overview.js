@@ -3,7 +3,7 @@ import { chart } from './chart.js';
 import { badge, card, chip, hint, make, table, tintOf } from './elements.js';
 import { healthOfMember, healthOfWitness, lagMsOf, membersOf } from './health.js';
 import { MoreNumbers } from './operations.js';
-import { answering, bytesOf, describePair, durationOf, enumWord, listOf, numberOf, timeOf } from './state.js';
+import { answering, bytesOf, describePair, durationOf, enumWord, listOf, msOf, numberOf, timeOf } from './state.js';
 
 const INTERVAL_MS = 2500;
 const SAMPLES_MAX = 180;
@@ -13,7 +13,7 @@ const SPANS_MINUTES = [1, 2, 5, 10, 15];
 
 const sum = (values) => values.reduce((a, b) => a + b, 0);
 const greatest = (values) => Math.max(...values);
-const perSecond = (count = 0, { durationMs }) => (1000 * count) / durationMs;
+const perSecond = (count = 0, { duration }) => (1000 * count) / msOf(duration);
 const rateOf = (value) => numberOf(value.toFixed(value < 10 ? 1 : 0));
 
 // As durationOf, but fit for an axis: "0.25 ms" and "1 s".
@@ -35,8 +35,8 @@ const CHARTS = [
   {
     id: 'latency',
     title: 'Latency, 99th percentile',
-    read: ({ p99Us = 0 }) => p99Us / 1000,
-    readMedian: ({ medianUs = 0 }) => medianUs / 1000,
+    read: ({ p99Latency }) => msOf(p99Latency),
+    readMedian: ({ medianLatency }) => msOf(medianLatency),
     combine: greatest,
     format: shortDurationOf,
     least: 1,
@@ -44,7 +44,7 @@ const CHARTS = [
   {
     id: 'lag',
     title: "Lag of each node's slowest peer",
-    read: ({ lagMs = 0 }) => Number(lagMs),
+    read: ({ lag }) => msOf(lag),
     combine: greatest,
     format: shortDurationOf,
     least: 1000,
@@ -139,8 +139,8 @@ export class OverviewView {
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
-        fact(`${status.diskNearlyFull ? '⚠ ' : ''}${bytesOf(status.diskFreeBytes)}`, status.diskNearlyFull),
-        fact(durationOf(status.uptimeMs)),
+        fact(`${status.disk?.nearlyFull ? '⚠ ' : ''}${bytesOf(status.disk?.freeBytes)}`, status.disk?.nearlyFull),
+        fact(durationOf(msOf(status.uptime))),
         fact(status.version),
       );
     };

@@ -25,7 +25,7 @@ export const isPaused = (node) => node.faults.some((fault) => fault.pause);
 export const faultOf = (from, to) => from.faults.find((fault) => fault.to === to.id);
 export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?.find((peer) => peer.nodeId === to.id));
 export const isHeld = (state, node) =>
-  answering(state).every((other) => other === node || faultOf(other, node)?.delayMs >= HOLD_MS);
+  answering(state).every((other) => other === node || msOf(faultOf(other, node)?.delay) >= HOLD_MS);
 export const hasFaults = (state) => state.nodes.some((node) => node.faults.length > 0);
 export const openConflictsOf = (state) => Math.max(0, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
 // Returns a third node that carries the writes of `from` to `to` over links without faults, if there is one.
@@ -68,6 +68,10 @@ export const enumWord = (name) =>
     .replaceAll('_', ' ')
     .toLowerCase();
 
+// Converts between milliseconds and the JSON form of a Duration, such as "1.500s". A missing one is 0.
+export const msOf = (duration = '0s') => Math.round(parseFloat(duration) * 1e6) / 1000;
+export const protoDurationOf = (ms) => `${(ms / 1000).toFixed(3)}s`;
+
 export function durationOf(ms = 0) {
   const [size, unit] = [
     [86_400_000, 'days'],
@@ -108,7 +112,7 @@ export function timeLeftOf({ expiresAt }, unixMs) {
 
 // The greatest difference between the wall clocks of a node and of its peers.
 export const clockOffsetMsOf = (status) =>
-  Math.max(0, ...(status.peers ?? []).map(({ clockOffsetMs = 0 }) => Math.abs(clockOffsetMs)));
+  Math.max(0, ...(status.peers ?? []).map(({ clockOffset }) => Math.abs(msOf(clockOffset))));
 
 export const hasFields = (value) => Boolean(value?.map || value?.set);
 
@@ -153,10 +157,10 @@ export function describeFault(fault = {}) {
   return [
     fault.pause && 'paused',
     fault.cut && 'cut',
-    fault.delayMs && (Number(fault.delayMs) >= HOLD_MS ? 'held' : `+${durationOf(Number(fault.delayMs))}`),
+    msOf(fault.delay) && (msOf(fault.delay) >= HOLD_MS ? 'held' : `+${durationOf(msOf(fault.delay))}`),
     fault.drop && `${Math.round(fault.drop * 100)}% lost`,
     fault.duplicate && 'copies',
-    (fault.reorder || fault.jitterMs) && 'reordered',
+    (fault.reorder || msOf(fault.jitter)) && 'reordered',
   ]
     .filter(Boolean)
     .join(', ');
@@ -176,7 +180,7 @@ const isBehind = (node, other) =>
 const waitsFor = (node, other) =>
   node.status.contentHash !== other.status.contentHash &&
   isBehind(node, other) &&
-  (!isBehind(other, node) || peerOf(other, node)?.lagWrites > 0);
+  (!isBehind(other, node) || peerOf(other, node)?.lagKeys > 0);
 
 // Says that the nodes agree, or which node waits for which.
 export function describeAgreement(state) {

@@ -357,8 +357,8 @@ absl::Status Client::ProbeNode(size_t node, Probe probe, int64_t timeout_ms) {
 Shape Client::AskShape(size_t node, int64_t timeout_ms) {
   v1::StatusResponse response;
   if (!stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status.ok()) return Shape::kUnknown;
-  if (response.is_witness()) return Shape::kWitness;
-  return response.has_pair() ? Shape::kPair : Shape::kCluster;
+  if (response.shape() == v1::SHAPE_WITNESS) return Shape::kWitness;
+  return response.shape() == v1::SHAPE_PAIR ? Shape::kPair : Shape::kCluster;
 }
 
 // The request id of a write with Failover::kWithoutEffect names a node, and is final once it is marked.
@@ -378,7 +378,7 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
     result->response.Clear();
     AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
     if constexpr (std::is_same_v<Request, v1::StatusRequest>) {
-      if (result->response.is_witness() && stubs_.size() > 1)
+      if (result->response.shape() == v1::SHAPE_WITNESS && stubs_.size() > 1)
         end.status = WitnessRefusal(options_.nodes[node].HostPort());
     }
     if constexpr (kIsWrite) {

@@ -510,7 +510,7 @@ TEST_F(PairClientTest, EveryCallSkipsAWitnessWithoutADelay) {
   EXPECT_TRUE(fresh().Get("x").ok());
   EXPECT_TRUE(fresh().Increment("x", 1).ok());
   EXPECT_TRUE(fresh().Increment("x", 1, {.timeout_ms = 1000, .request_id = "mine"}).ok());
-  EXPECT_TRUE(fresh().Status().response.has_pair());
+  EXPECT_EQ(fresh().Status().response.shape(), kv::v1::SHAPE_PAIR);
   EXPECT_EQ(TakeAttempts(), "1 2 1 2 1 2 1 2 ");
   EXPECT_THAT(network_.time->sleeps_ms, ::testing::Each(0));
 }
@@ -530,7 +530,7 @@ TEST_F(PairClientTest, FailsAtOnceIfEveryAddressIsAWitness) {
     EXPECT_EQ(result.outcome, Outcome::kFailed);
     EXPECT_EQ(result.attempts, 2);
   }
-  EXPECT_TRUE(client_.Status().response.is_witness()) << "an operator can inspect a witness";
+  EXPECT_EQ(client_.Status().response.shape(), kv::v1::SHAPE_WITNESS) << "an operator can inspect a witness";
 }
 
 TEST_F(PairClientTest, AWitnessDoesNotHideTheErrorOfANode) {

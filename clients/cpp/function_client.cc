@@ -242,7 +242,7 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   } else if (result.status.ok()) {
     result.outcome = OutcomeOf(response->outcome());
     result.answer.Swap(response->mutable_outcome());
-    result.server_clock = response->clock().counter();
+    result.server_clock = response->clock();
     result.replayed = response->replayed();
   } else {
     result.outcome = end.outcome == Outcome::kUnknown ? CallOutcome::kUnknown : CallOutcome::kFailed;

@@ -129,8 +129,8 @@ struct FunctionCallResult {
   int64_t elapsed_ms = 0;  // Duration of the whole call.
   // Valid if status.ok(): a result, an error or unknown. An error has the end of a program's output.
   rpc::v1::Outcome answer;
-  uint64_t server_clock = 0;  // From the answer.
-  bool replayed = false;      // The outcome comes from an earlier call.
+  clock::v1::Timestamp server_clock;  // From the answer.
+  bool replayed = false;              // The outcome comes from an earlier call.
   // For kUnknown with an error: the servers that another client may use for a retry, because they have the
   // request store in which the call may have run. Empty if that store is gone.
   std::vector<Address> retry_servers;

@@ -59,7 +59,7 @@ TEST(FunctionClientGrpcTest, SupportsCallGetCallAndListFunctions) {
   EXPECT_EQ(echo.result().dump(), R"({"a":1,"b":[true,null]})");
   EXPECT_EQ(echo.server, server.address());
   EXPECT_FALSE(echo.replayed);
-  EXPECT_GT(client.clock(), echo.server_clock);
+  EXPECT_GT(client.clock(), echo.server_clock.counter());
   const auto known = client.GetCall(echo.request_id);
   ASSERT_TRUE(known.ok()) << known.status;
   EXPECT_EQ(known.response.state(), rpc::v1::CALL_STATE_DONE);

@@ -202,8 +202,8 @@ absl::Status Lock::CheckExactness() {
   const Result<v1::StatusResponse> result = client_->Status();
   if (!result.ok()) return result.status;
   const v1::StatusResponse& node = result.response;
-  if (node.is_witness()) return WitnessRefusal(result.node);
-  if (!node.has_pair()) {
+  if (node.shape() == v1::SHAPE_WITNESS) return WitnessRefusal(result.node);
+  if (node.shape() != v1::SHAPE_PAIR) {
     return NotExact(
         absl::StrCat(result.node, " belongs to a cluster; use a pair, or start a single node with --pair"));
   }

@@ -37,7 +37,7 @@ redis:
 # Only for a pair.
 failover:
   # After this time without a heartbeat, a node counts as lost: from 1s to 30s. Raise it on a noisy network.
-  # Then also set LAMPPOST_KV_DRAIN_MS in env to at least this time plus 3 s, and keep wait at least as long.
+  # Then also set LAMPPOST_KV_DRAIN_TIMEOUT in env to at least this time plus 3 s, and keep wait at least as long.
   timeout: 2s
   # How long a restarted node waits for the others before it serves alone, or "forever". They find its new address only
   # when their DNS caches expire, which usually takes up to 30 seconds. With a witness, the witness decides instead.

@@ -14,6 +14,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "absl/time/time.h"
 #include "services/common/byte_size.h"
 #include "services/common/error.h"
 #include "services/common/help_text.h"
@@ -29,6 +30,13 @@ namespace {
 
 // An idle server uses less than this.
 constexpr uint64_t kMemoryBytesMin = uint64_t{128} << 20;
+
+std::optional<uint64_t> DrainMsOf(const std::string& text) {
+  absl::Duration timeout;
+  if (!absl::ParseDuration(text, &timeout) || timeout < absl::ZeroDuration() || timeout > absl::Minutes(10))
+    return std::nullopt;
+  return absl::ToInt64Milliseconds(timeout);
+}
 
 // Serving metrics beyond this machine requires an explicit option, because there is no access control.
 absl::Status CheckMetricsFlags(const ServerFlags& flags, ServerSettings* settings) {
@@ -207,11 +215,13 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
   app->add_option("--listen", flags->listen,
                   absl::StrCat("Serve on this IP address; if not given, ", listen_default))
       ->type_name("IP");
-  app->add_option("--drain-ms", flags->drain_ms,
-                  "Give calls in progress N milliseconds to finish after SIGTERM")
+  app->add_option("--drain-timeout", flags->drain_timeout,
+                  "Give calls in progress this long to finish after SIGTERM, at most 10m")
       ->capture_default_str()
-      ->check(CLI::Range(uint64_t{0}, uint64_t{600000}))
-      ->type_name("N");
+      ->check([](const std::string& text) {
+        return DrainMsOf(text) ? "" : "must be a duration from 0 to 10m, such as 5s";
+      })
+      ->type_name("DURATION");
 
   app->option_defaults()->group("Limits");
   AddSizeOption(app, "--memory-bytes-max", &flags->memory_bytes_max, {kMemoryBytesMin, uint64_t{1} << 50},
@@ -319,7 +329,7 @@ absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, ab
   const absl::StatusOr<LogFormat> format = ParseLogFormat(flags.log_format);
   if (!format.ok()) return UsageError(absl::StrCat("--log-format: ", format.status().message()));
   settings->log = {*level, *format};
-  settings->drain_ms = flags.drain_ms;
+  settings->drain_ms = DrainMsOf(flags.drain_timeout).value_or(0);
   settings->memory_bytes_max = flags.memory_bytes_max > 0 ? flags.memory_bytes_max : AllowedBytes() / 2;
   settings->warnings.insert(settings->warnings.end(), flags.warnings.begin(), flags.warnings.end());
   return absl::OkStatus();

@@ -34,7 +34,7 @@ struct ServerFlags {
   bool insecure = false;
   security::TlsFiles tls;
   std::vector<std::string> allowed_origins;
-  uint64_t drain_ms = 5000;
+  std::string drain_timeout = "5s";
   uint64_t memory_bytes_max = 0;
   int metrics_port = -1;  // -1: not given.
   std::string metrics_listen;

@@ -40,10 +40,10 @@ class Variable {
 
 TEST(ServerFlagsTest, ReadsMissingFlagsFromTheEnvironment) {
   const Variable port("LAMPPOST_TEST_PORT", "7");
-  const Variable drain("LAMPPOST_TEST_DRAIN_MS", "123");
+  const Variable drain("LAMPPOST_TEST_DRAIN_TIMEOUT", "2m");
   const Variable insecure("LAMPPOST_TEST_INSECURE", "true");
   const Variable empty("LAMPPOST_TEST_LOG_LEVEL", "");
-  const auto settings = std::get<ServerSettings>(Parse({"--drain-ms", "4"}));
+  const auto settings = std::get<ServerSettings>(Parse({"--drain-timeout", "4ms"}));
   EXPECT_EQ(settings.listen[0].HostPort(), "0.0.0.0:7");
   EXPECT_EQ(settings.drain_ms, 4u) << "the command line overrides the environment";
   EXPECT_EQ(settings.log.level, LogLevel::kInfo);
@@ -66,13 +66,13 @@ TEST(ServerFlagsTest, ErrorNamesTheInvalidEnvironmentVariable) {
   EXPECT_NE(exit_now.text.find("LAMPPOST_TEST_PORT"), std::string::npos) << exit_now.text;
   const auto on_the_line = std::get<ExitNow>(Parse({"--port", "80000"}));
   EXPECT_EQ(on_the_line.text.find("LAMPPOST_TEST_PORT"), std::string::npos) << on_the_line.text;
-  const Variable drain("LAMPPOST_TEST_DRAIN_MS", "soon");
+  const Variable drain("LAMPPOST_TEST_DRAIN_TIMEOUT", "soon");
   const auto with_default = std::get<ExitNow>(Parse({"--port", "1"}));
-  EXPECT_NE(with_default.text.find("LAMPPOST_TEST_DRAIN_MS"), std::string::npos) << with_default.text;
+  EXPECT_NE(with_default.text.find("LAMPPOST_TEST_DRAIN_TIMEOUT"), std::string::npos) << with_default.text;
 }
 
 TEST(ServerFlagsTest, RejectsAMissingValueWhileAVariableIsSet) {
-  const Variable drain("LAMPPOST_TEST_DRAIN_MS", "5");
+  const Variable drain("LAMPPOST_TEST_DRAIN_TIMEOUT", "5s");
   const auto exit_now = Parse({"--port", "1", "--listen"});
   ASSERT_TRUE(std::holds_alternative<ExitNow>(exit_now));
   EXPECT_NE(std::get<ExitNow>(exit_now).text.find("--listen"), std::string::npos);
@@ -191,7 +191,8 @@ TEST(ServerFlagsTest, WrongUsageExitsWithCode2AndNamesTheFlag) {
       {{}, "--port"},
       {{"--port", "70000"}, "--port"},
       {{"--port", "1", "--listen", "example.com"}, "--listen"},
-      {{"--port", "1", "--drain-ms", "-1"}, "--drain-ms"},
+      {{"--port", "1", "--drain-timeout", "-1s"}, "--drain-timeout"},
+      {{"--port", "1", "--drain-timeout", "5000"}, "--drain-timeout"},
       {{"--port", "1", "--metrics-port", "65536"}, "--metrics-port"},
       {{"--port", "1", "--metrics-port", "1"}, "--metrics-port"},
       {{"--port", "1", "--metrics-port", "2", "--metrics-listen", "example.com"}, "--metrics-listen"},

@@ -113,7 +113,7 @@ def record_node(a, b, c, folder):
     c.stop()
     b.cli("member", "remove", "C", "--yes", "--force")
     wait_until_equal(a, b)
-    wait_for("A to collect the tombstone", lambda: a.json("status")["tombstones"] == "0")
+    wait_for("A to collect the tombstone", lambda: a.json("status")["tombstones"] == 0)
     b.stop()  # Later tombstones stay, because a member lacks them.
 
     def has_compressed_table():

@@ -121,7 +121,7 @@ class ManifestTest(NamespaceTest):
             "spreadStrictly": False, "podLabels": {"team": "a"}, "podAnnotations": {"note": "b"},
             "priorityClassName": "system-cluster-critical", "podSecurityContext": {"runAsUser": 1000680000},
             "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
-            "functions": functions | {"configMap": "f", "image": "example/f:2", "env": {"LAMPPOST_RPC_DRAIN_MS": 10}},
+            "functions": functions | {"configMap": "f", "image": "example/f:2", "env": {"LAMPPOST_RPC_DRAIN_TIMEOUT": "10ms"}},
         }
         release = "a-lamppost-with-29-characters"
         for values, images in [({}, {f"lamppost:{VERSION}"}),
@@ -304,7 +304,7 @@ class ClusterTest(NamespaceTest):
 
         def agree():
             statuses = [self.status(ordinal) for ordinal in range(count)]
-            return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == "0"
+            return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == 0
                        and set(status.get("pair", {}).get("in_sync", [])) == (names if self.is_pair else set())
                        and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
                        for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
@@ -391,7 +391,7 @@ class ClusterTest(NamespaceTest):
         self.sh(documented("Replace a volume")[0].replace("lamppost-1", before.name))
         self.wait_for("a new witness", lambda: self.pod("witness-0") is not before)
         status = "kubectl exec lamppost-witness-0 -- lamppost --timeout 2s -o json status"
-        self.wait_for("its record", lambda: json.loads(self.attempt(status).stdout or "{}").get("keys") == "1")
+        self.wait_for("its record", lambda: json.loads(self.attempt(status).stdout or "{}").get("keys") == 1)
         self.assert_protected()
         self.check_empty_pod_copies_from_a_pod_that_may_not_serve()
         self.check_restore(2)
@@ -471,13 +471,13 @@ class ClusterTest(NamespaceTest):
         self.sh(self.cli(0, f"put {self.written[-1]} value"))
         self.wait_for("the pod to start", lambda: self.pod(1).container and self.pod(1).container.spec["name"] == "node")
 
-        def uptime_ms():
+        def uptime_s():
             status = self.attempt("kubectl exec lamppost-1 -- lamppost --timeout 2s -o json status").stdout
-            return int(json.loads(status or "{}").get("uptime_ms", 0))
+            return float(json.loads(status or "{}").get("uptime", "0s")[:-1])
 
-        self.wait_for("several probes", lambda: uptime_ms() > 10000)
+        self.wait_for("several probes", lambda: uptime_s() > 10)
         is_ready = self.pod(1).is_ready
-        self.assertTrue(not is_ready or uptime_ms() >= 45000, "a pod is ready although it lacks a write")
+        self.assertTrue(not is_ready or uptime_s() >= 45, "a pod is ready although it lacks a write")
         dns.thaw()
         self.wait_for("the pod to be in sync", lambda: self.status(1).get("converged"))
         self.assert_converges(2)

@@ -20,7 +20,7 @@ from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start  # 
 from tests.support.servers import RedisNode, make_primary  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
-PATIENT = "--failover-timeout", "5s", "--drain-ms", "8000"  # Leaves a slow machine time for a write after a cut.
+PATIENT = "--failover-timeout", "5s", "--drain-timeout", "8s"  # Leaves a slow machine time for a write after a cut.
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
 
 

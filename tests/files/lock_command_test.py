@@ -208,4 +208,4 @@ class RefusalTest(CommandTest):
                     self.assertIn("NODE_IS_WITNESS", error)
                     self.assertNotIn("may", error)
             witness.cli("scan", "lamppost/witness/")
-            self.assertTrue(witness.json("status", exit_codes=(3,))["is_witness"])
+            self.assertEqual(witness.json("status", exit_codes=(3,))["shape"], "SHAPE_WITNESS")

@@ -6,6 +6,7 @@
 #include "clients/cli/arguments/arguments.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/text_output.h"
+#include "services/common/duration_proto.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::cli {
@@ -28,8 +29,8 @@ void CheckFunctions(Verb verb, const FunctionArguments& functions) {
   if (verb != Verb::kFaultRpc || functions.fault_action != FaultAction::kAdd) return;
   const rpc::v1::Fault& fault = functions.fault;
   FUZZ_CHECK(fault.kind() != rpc::v1::FAULT_KIND_UNSPECIFIED, "accepted a fault without a kind");
-  FUZZ_CHECK(fault.delay_ms() <= kFaultDelayMsMax, "the delay of a fault is out of range");
-  FUZZ_CHECK(fault.kind() != rpc::v1::FAULT_KIND_DELAY || fault.delay_ms() > 0,
+  FUZZ_CHECK(MsOf(fault.delay()) <= kFaultDelayMsMax, "the delay of a fault is out of range");
+  FUZZ_CHECK(fault.kind() != rpc::v1::FAULT_KIND_DELAY || MsOf(fault.delay()) > 0,
              "accepted a delay fault without a delay");
   FUZZ_CHECK(fault.probability() > 0 && fault.probability() <= 1,
              "the probability of a fault is out of range");

@@ -2,6 +2,7 @@
 #include "clients/cpp/client.h"
 #include "lamppost/clock/v1/clock.pb.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "tests/fuzz/fuzz.h"
@@ -34,8 +35,8 @@ std::string Status() {
   peer->set_node_id("B");
   peer->set_address("127.0.0.1:8001");
   peer->set_state(kv::v1::PEER_STATE_LIVE);
-  peer->set_lag(3);
-  peer->set_last_answer_ms(40);
+  peer->set_lag_counters(3);
+  *peer->mutable_last_answer_age() = DurationOfMs(40);
   return std::string(1, '\0') + status.SerializeAsString();
 }
 

@@ -6,6 +6,7 @@
 #include "etcd/rpc.pb.h"
 #include "lamppost/rpc/v1/fault_service.pb.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/record.h"
 #include "services/rpc/core/testing/engine_server.h"
@@ -136,11 +137,11 @@ void AddStoreSeeds(std::vector<Seed>* seeds) {
 
 void AddManifestSeeds(std::vector<Seed>* seeds) {
   seeds->push_back({"manifests", "manifest", Bytes({0}) + R"({"command": ["./f.py", "-x"], "name": "f",
- "description": "d", "mode": "worker", "idempotent": true, "when_abandoned": "kill", "abandon_grace_ms": 5,
- "time_limit_ms": 1000, "concurrency_max": 2, "queue_max": 3, "result_bytes_max": 4000,
+ "description": "d", "mode": "worker", "idempotent": true, "when_abandoned": "kill", "abandon_grace": "5ms",
+ "time_limit": "1s", "concurrency_max": 2, "queue_max": 3, "result_bytes_max": 4000,
  "memory_bytes_max": 268435456, "environment": {"LANG": "C"},
  "params": {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}})"});
-  seeds->push_back({"manifests", "process", Bytes({0}) + R"({"command": ["true"], "cpu_limit_s": 1.0})"});
+  seeds->push_back({"manifests", "process", Bytes({0}) + R"({"command": ["true"], "cpu_limit": "1.0s"})"});
   constexpr char kSchema[] = R"({"type": ["object", "array"], "properties": {"a": {"type": "integer",
  "minimum": 0, "exclusiveMaximum": 10}, "b": {"enum": [1, "x", null, [2]]}, "c": {"multipleOf": 0.1, "type": "number"}},
  "required": ["a"], "additionalProperties": {"type": "string", "maxLength": 3}, "minProperties": 1,
@@ -195,7 +196,7 @@ void AddProgramSeeds(std::vector<Seed>* seeds) {
 rpc::v1::Outcome OutcomeOf(const char* text) {
   rpc::v1::Outcome outcome;
   rpc::ToProto(rpc::ParseJson(text, 1 << 16).value(), outcome.mutable_result());
-  outcome.set_elapsed_ms(12);
+  *outcome.mutable_run_duration() = DurationOfMs(12);
   outcome.mutable_started()->set_node_id("A");
   return outcome;
 }
@@ -218,7 +219,7 @@ void AddAnswerSeeds(std::vector<Seed>* seeds) {
   rpc::v1::FunctionInfo* const function = list.add_functions();
   function->set_name("f");
   function->set_description("two\nlines");
-  function->set_time_limit_ms(1000);
+  *function->mutable_time_limit() = DurationOfMs(1000);
   rpc::ToProto(
       rpc::ParseJson(R"({"properties": {"a": {"type": "number"}, "b": {}}, "required": ["a"]})", 1000)
           .value(),
@@ -229,7 +230,7 @@ void AddAnswerSeeds(std::vector<Seed>* seeds) {
   rpc::v1::Fault* const fault = faults.add_faults();
   fault->set_kind(rpc::v1::FAULT_KIND_CRASH);
   fault->set_method("f");
-  fault->set_delay_ms(50);
+  *fault->mutable_delay() = DurationOfMs(50);
   seeds->push_back({"server_answers", "faults", Bytes({6}) + faults.SerializeAsString()});
 }
 

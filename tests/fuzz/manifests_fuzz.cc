@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
 #include "services/rpc/core/registry.h"
@@ -64,7 +65,7 @@ void CheckManifest(absl::string_view text) {
   rpc::ToProto(rpc::FunctionList{registry, {}}, &response);
   rpc::v1::ListFunctionsResponse again;
   FUZZ_CHECK(again.ParseFromString(response.SerializeAsString()), "the list of functions cannot be parsed");
-  FUZZ_CHECK(again.functions_size() == 1 && again.functions(0).time_limit_ms() > 0 &&
+  FUZZ_CHECK(again.functions_size() == 1 && MsOf(again.functions(0).time_limit()) > 0 &&
                  again.functions(0).concurrency_max() > 0,
              "a listed function has no time limit or concurrency");
 }

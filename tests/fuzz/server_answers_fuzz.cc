@@ -108,7 +108,7 @@ void CheckCall(absl::string_view bytes) {
   result.request_id = response.request_id();
   result.server = "127.0.0.1:5000";
   result.answer = response.outcome();
-  result.server_clock = response.clock().counter();
+  result.server_clock = response.clock();
   CheckOutcome(result.answer);
   CheckShownJson(CallJson(result));
 }

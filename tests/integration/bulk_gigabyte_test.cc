@@ -67,7 +67,7 @@ TEST(GigabyteBulkWrite, StaysWithinTheMemoryLimitWhileANodeIsFrozen) {
   const client::BulkEnd end = writer.Finish();
   ASSERT_OK(end.status);
   EXPECT_EQ(end.answered, kBatches);
-  EXPECT_GE(cluster.PeerOf("A", "C").lag(), kBatches) << "the frozen node has received writes";
+  EXPECT_GE(cluster.PeerOf("A", "C").lag_counters(), kBatches) << "the frozen node has received writes";
   for (const std::string id : {"A", "B"}) {
     EXPECT_LT(cluster.node(id)->process()->PeakMemoryBytes(), kMemoryBytesMax) << id << " while C is frozen";
   }

@@ -120,7 +120,7 @@ TEST_F(CliMember, AddsAndRemovesAFourthNode) {
   EXPECT_EQ(RunAt("B", {"member", "remove", "D", "--yes"}).exit_code, 0)
       << "removing a removed member must succeed";
   EXPECT_OK(WaitFor("D to report that it was removed", absl::Seconds(10),
-                    [&] { return fourth_->client()->Status()->removed(); }));
+                    [&] { return fourth_->client()->Status()->state() == kv::v1::NODE_STATE_REMOVED; }));
 }
 
 TEST_F(CliMember, RemoveAsksForTheNodeIdOnlyOnATerminal) {

@@ -49,7 +49,7 @@ TEST_F(Cli, StatusShowsAConvergedCluster) {
   ASSERT_EQ(finished.exit_code, 0) << finished.err;
   const json status = json::parse(finished.out);
   EXPECT_EQ(status.at("node_id"), "A");
-  EXPECT_EQ(status.at("keys"), "1");
+  EXPECT_EQ(status.at("keys"), 1);
   EXPECT_EQ(status.at("converged"), true);
   EXPECT_EQ(status.at("content_hash"), cluster_.client("B")->Status()->content_hash());
   ASSERT_EQ(status.at("peers").size(), 2u);

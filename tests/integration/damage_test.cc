@@ -167,7 +167,7 @@ class StoreDamageTest : public ::testing::Test {
       ASSERT_OK(everything.status());
       EXPECT_TRUE(*everything == *expected) << id;
     }
-    EXPECT_FALSE(cluster_->client("C")->Status()->filling());
+    EXPECT_NE(cluster_->client("C")->Status()->state(), kv::v1::NODE_STATE_FILLING);
   }
 
   std::unique_ptr<Cluster> cluster_;

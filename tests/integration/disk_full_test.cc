@@ -12,6 +12,7 @@
 #include "services/common/error.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/namespaces.h"
+#include "tests/integration/testing/scrape.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
@@ -29,7 +30,9 @@ class DiskFull : public ::testing::Test {
   void SetUp() override {
     if (!mounts_->ok()) GTEST_SKIP() << *mounts_;
     ClusterOptions options;
-    options.flags = {"--disk-reserve-bytes", absl::StrCat(kReserveBytes), "--memtable-bytes", "4194304"};
+    options.flags = {"--disk-reserve-bytes", absl::StrCat(kReserveBytes),
+                     "--memtable-bytes",     "4194304",
+                     "--metrics-port",       "0"};
     cluster_ = std::make_unique<Cluster>(options);
     const std::string& disk = cluster_->node("C")->data_directory();
     ASSERT_EQ(mkdir(disk.c_str(), 0700), 0);
@@ -67,8 +70,10 @@ absl::Status* DiskFull::mounts_ = nullptr;
 TEST_F(DiskFull, RejectsWritesButServesReadsUntilThereIsSpace) {
   FillDiskLeaving(kReserveBytes / 8);
   ASSERT_OK(WaitRefusal(kv::v1::WRITE_REFUSAL_DISK_FULL));
-  ASSERT_OK(WaitFor("C to notice how full it is", absl::Seconds(20),
-                    [&] { return cluster_->client("C")->Status()->disk_free_bytes() < kReserveBytes / 4; }));
+  ASSERT_OK(WaitFor("C to notice how full it is", absl::Seconds(20), [&] {
+    const auto metrics = Scrape(MetricsPortIn(cluster_->node("C")->Log()));
+    return metrics.ok() && (*metrics)["lamppost_kv_disk_free_bytes"] < kReserveBytes / 4;
+  }));
   const auto before = cluster_->client("C")->Status();
   const absl::Status refused = cluster_->client("C")->Put("x", "10").status();
   EXPECT_EQ(refused.code(), absl::StatusCode::kResourceExhausted) << refused;

@@ -138,8 +138,9 @@ TEST_F(Grpcurl, ListsMembersAndTakesASnapshot) {
 TEST_F(Grpcurl, ShowsStatusAndHealth) {
   const Finished status = Call("lamppost.kv.v1.KvService/Status", "{}");
   ASSERT_EQ(status.exit_code, 0) << status.err;
-  for (const char* field : {"node_id", "incarnation", "clock", "version_vector", "keys", "tombstones",
-                            "content_hash", "stable", "peers", "address", "state", "lag", "converged"}) {
+  for (const char* field :
+       {"node_id", "incarnation", "clock", "version_vector", "keys", "tombstones", "content_hash", "stable",
+        "peers", "address", "state", "lag_counters", "converged"}) {
     EXPECT_THAT(Plain(status.out), HasSubstr(Field(field)));
   }
   for (const std::string& service : {std::string(), std::string(kKvService)}) {

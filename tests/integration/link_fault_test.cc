@@ -13,6 +13,7 @@
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "services/common/duration_proto.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/lamppost_command.h"
 #include "tests/integration/testing/ports.h"
@@ -69,10 +70,9 @@ class LinkFault : public ::testing::Test {
     }
     return nullptr;
   }
-  static int64_t Number(const json& digits) { return std::stoll(digits.get<std::string>()); }
   uint64_t Dropped(const std::string& from, const std::string& to) {
     const json fault = FaultOf(from, to);
-    return fault.is_null() ? 0 : Number(fault["dropped"]);
+    return fault.is_null() ? 0 : fault["dropped"].get<uint64_t>();
   }
   // Waits until enough messages are lost to include a value and its retransmission.
   absl::Status WaitLost(const std::string& from, const std::string& to) {
@@ -117,8 +117,8 @@ TEST_F(LinkFault, DelayAffectsOnlyItsLink) {
   // Several clocks with a resolution of milliseconds are involved.
   const absl::Duration grain = absl::Milliseconds(5);
   EXPECT_GE(Arrival("C", "x") - put, delay - grain);
-  EXPECT_GT(Number(FaultOf("A", "C")["delayed"]), 0);
-  EXPECT_EQ(Number(FaultOf("C", "A")["delay_ms"]), 800) << "the fault must apply in both directions";
+  EXPECT_GT(FaultOf("A", "C")["delayed"], 0);
+  EXPECT_EQ(FaultOf("C", "A")["delay"], "0.800s") << "the fault must apply in both directions";
   Must({"clear"});
   EXPECT_OK(cluster_->WaitConverged());
 }
@@ -184,9 +184,9 @@ TEST_F(LinkFault, NodesConvergeDespiteDuplicatedAndReorderedMessages) {
   }
   EXPECT_OK(cluster_->WaitConverged());
   const json fault = FaultOf("A", "B");
-  EXPECT_GT(Number(fault["duplicated"]), 0);
-  EXPECT_GT(Number(fault["delayed"]), 0);
-  EXPECT_EQ(Number(fault["dropped"]), 0);
+  EXPECT_GT(fault["duplicated"], 0);
+  EXPECT_GT(fault["delayed"], 0);
+  EXPECT_EQ(fault["dropped"], 0);
   Must({"clear"});
   EXPECT_OK(cluster_->WaitConverged());
 }
@@ -196,7 +196,7 @@ TEST_F(LinkFault, FaultEndsAfterItsDuration) {
   Must({"cut", "A", "C", "--for", "60s"});
   Must({"drop", "A", "C", "50%"});
   const json fault = FaultOf("A", "C");
-  EXPECT_THAT(Number(fault["for_ms"]), AllOf(Gt(0), Le(60'000)))
+  EXPECT_THAT(std::stod(fault["duration"].get<std::string>()), AllOf(Gt(0.0), Le(60.0)))
       << "the second fault must keep the remaining duration";
   EXPECT_TRUE(fault["cut"]);
   EXPECT_EQ(fault["drop"], 0.5);
@@ -236,14 +236,14 @@ TEST_F(LinkFault, StatusShowsAPausedNodeAsSilentWithItsLag) {
   kv::v1::PeerStatus peer;
   ASSERT_OK(WaitFor("A to report C as silent", absl::Seconds(30), [&] {
     peer = cluster_->PeerOf("A", "C");
-    return peer.state() == kv::v1::PEER_STATE_SILENT && peer.lag_ms() >= 1000;
+    return peer.state() == kv::v1::PEER_STATE_SILENT && MsOf(peer.lag()) >= 1000;
   }));
-  EXPECT_EQ(peer.lag_writes(), 1u) << "the lag must count writes, not counters";
+  EXPECT_EQ(peer.lag_keys(), 1u) << "the lag must count writes, not counters";
   Must({"clear"});
   ASSERT_OK(cluster_->WaitConverged());
   ASSERT_OK(WaitFor("the lag to end", absl::Seconds(20), [&] {
     const kv::v1::PeerStatus now = cluster_->PeerOf("A", "C");
-    return now.state() == kv::v1::PEER_STATE_LIVE && now.lag_writes() == 0 && now.lag_ms() == 0;
+    return now.state() == kv::v1::PEER_STATE_LIVE && now.lag_keys() == 0 && MsOf(now.lag()) == 0;
   }));
 }
 

@@ -10,6 +10,7 @@
 #include "gtest/gtest.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "tests/integration/testing/cluster.h"
@@ -128,7 +129,7 @@ TEST_F(MemberTest, NewMemberReceivesAllDataWhileWritesContinue) {
   ASSERT_OK(WaitUntilCollected(deleted->version().counter()));
   ASSERT_OK(cluster_.WaitConverged());
   EXPECT_EQ(Members(cluster_.client("A")), "A seed self, B seed, C seed");
-  const uint64_t uptime_before = cluster_.client("B")->Status()->uptime_ms();
+  const uint64_t uptime_before = MsOf(cluster_.client("B")->Status()->uptime());
   auto d = cluster_.NewNode({"D"});
   ASSERT_OK(d->Launch());
   SteadyWriter writer(cluster_.node("B")->address(), "new");
@@ -149,7 +150,7 @@ TEST_F(MemberTest, NewMemberReceivesAllDataWhileWritesContinue) {
   EXPECT_GE(sent.full_syncs, 1u);
   EXPECT_GE(sent.bytes, 4999 * (sizeof("old000001") - 1 + sizeof("here") - 1));
   EXPECT_EQ(d->client()->Status()->keys(), cluster_.client("A")->Status()->keys());
-  EXPECT_GT(cluster_.client("B")->Status()->uptime_ms(), uptime_before) << "no node must restart";
+  EXPECT_GT(MsOf(cluster_.client("B")->Status()->uptime()), uptime_before) << "no node must restart";
   // All nodes list all members, and the member list itself does not appear among the keys.
   for (const std::string& id : cluster_.ids()) {
     EXPECT_OK(WaitFor("D to be listed in " + Members(cluster_.client(id)), absl::Seconds(10), [&] {
@@ -215,7 +216,7 @@ TEST_F(MemberTest, NonMemberRejectsWrites) {
     return again.ok();
   }));
   EXPECT_FALSE(again->replayed());
-  EXPECT_EQ(d->client()->Status()->write_refusal(), kv::v1::WRITE_REFUSAL_UNSPECIFIED);
+  EXPECT_FALSE(d->client()->Status()->has_write_refusal());
   for (const std::string& id : cluster_.ids()) EXPECT_OK(cluster_.WaitText(id, "y", "1", absl::Seconds(10)));
   EXPECT_FALSE(cluster_.client("A")->Text("z"));
 }
@@ -276,7 +277,7 @@ TEST_F(MemberTest, RemovedNodeCanReturnOnlyWithAnEmptyDisk) {
   ASSERT_OK(cluster_.node("C")->Launch());
   ASSERT_OK(WaitFor("C to report that it was removed", absl::Seconds(15), [&] {
     const auto status = cluster_.client("C")->Status();
-    return status.ok() && status->removed();
+    return status.ok() && status->state() == kv::v1::NODE_STATE_REMOVED;
   }));
   EXPECT_EQ(cluster_.client("C")->Status()->write_refusal(), kv::v1::WRITE_REFUSAL_NODE_REMOVED);
   const auto write = cluster_.client("C")->Put("y", "1");
@@ -298,7 +299,7 @@ TEST_F(MemberTest, RemovedNodeCanReturnOnlyWithAnEmptyDisk) {
   ASSERT_OK(Add("A", cluster_.node("C")->address()));
   ASSERT_OK(WaitMembers(cluster_.client("B"), "A member, B member self, C member"));
   ASSERT_OK(cluster_.WaitConverged());
-  EXPECT_FALSE(cluster_.client("C")->Status()->removed());
+  EXPECT_NE(cluster_.client("C")->Status()->state(), kv::v1::NODE_STATE_REMOVED);
   EXPECT_FALSE(cluster_.client("C")->Text("from C"));
   ASSERT_OK(cluster_.client("C")->Put("again", "1").status());
   EXPECT_OK(cluster_.WaitText("A", "again", "1", absl::Seconds(5)));
@@ -360,7 +361,7 @@ TEST_F(MemberTest, ForceRemovesALiveMember) {
   ASSERT_OK(cluster_.WaitConverged());
   ASSERT_OK(Remove("A", "C", Force::kYes));
   EXPECT_OK(WaitFor("C to report that it was removed", absl::Seconds(10),
-                    [&] { return cluster_.client("C")->Status()->removed(); }));
+                    [&] { return cluster_.client("C")->Status()->state() == kv::v1::NODE_STATE_REMOVED; }));
   ASSERT_OK(WaitMembers(cluster_.client("B"), "A member, B member self, C removed"));
   EXPECT_OK(WaitFor("C to list itself as removed", absl::Seconds(5), [&] {
     return Members(cluster_.client("C")).find("C removed self") != std::string::npos;

@@ -5,6 +5,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/clock/clock.h"
+#include "services/common/duration_proto.h"
 #include "services/kv/core/store/record.h"
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
@@ -165,16 +166,17 @@ TEST(Replication, StatusDescribesTheNodeAndItsPeers) {
   EXPECT_THAT(status->content_hash(), MatchesRegex("[0-9a-f]{32}"));
   EXPECT_EQ(status->durability(), kv::v1::DURABILITY_SYNC);
   EXPECT_TRUE(status->converged());
-  EXPECT_EQ(status->write_refusal(), kv::v1::WRITE_REFUSAL_UNSPECIFIED);
+  EXPECT_FALSE(status->has_write_refusal());
+  EXPECT_EQ(status->shape(), kv::v1::SHAPE_CLUSTER);
   std::set<std::string> peers;
   for (const kv::v1::PeerStatus& peer : status->peers()) {
     peers.insert(peer.node_id());
     EXPECT_THAT(peer.address(), MatchesRegex("http://127.0.0.1:[0-9]+"));
     EXPECT_EQ(peer.state(), kv::v1::PEER_STATE_LIVE);
     EXPECT_EQ(peer.version_vector_size(), 3);
-    EXPECT_EQ(peer.lag(), 0u);
+    EXPECT_EQ(peer.lag_counters(), 0u);
     EXPECT_EQ(peer.content_hash(), status->content_hash());
-    EXPECT_LT(peer.last_answer_ms(), 2000u);
+    EXPECT_LT(MsOf(peer.last_answer_age()), 2000u);
     EXPECT_NE(peer.incarnation(), 0u);
   }
   EXPECT_THAT(peers, UnorderedElementsAre("B", "C"));

@@ -470,7 +470,7 @@ TEST_F(Snapshot, FailsUntilAReplacedStoreIsFilled) {
   ASSERT_OK(c->Launch());
   ASSERT_OK(WaitFor("C to fill", absl::Seconds(30), [&] {
     const auto status = c->client()->Status();
-    return status.ok() && status->filling();
+    return status.ok() && status->state() == kv::v1::NODE_STATE_FILLING;
   }));
   SnapshotCall refused(c);
   const absl::Status status = refused.End();

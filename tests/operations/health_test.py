@@ -47,7 +47,7 @@ class SmallDisk:
 
     def add_ballast(self, free_bytes):
         self.ballast.write_bytes(bytes(shutil.disk_usage(self.data).free - free_bytes))
-        wait_for("all ballast to be noticed", lambda: int(self.json("status")["disk_free_bytes"]) < free_bytes + MIB)
+        wait_for("all ballast to be noticed", lambda: self.metric("lamppost_kv_disk_free_bytes") < free_bytes + MIB)
         wait_for("the disk to be full", self.is_full)
 
 

@@ -101,7 +101,7 @@ class ForgedClockTest(ServerTest):
         self.assertLess(node.metrics()["lamppost_kv_clock_lead_seconds"], 1)
         node.post(KV + "Get", key="x", clock={"counter": counter_in(59)})
         self.assertIn("ahead of the wall clock", node.cli("status"))
-        self.assertGreater(int(node.json("status")["clock_lead_ms"]), 1000)
+        self.assertGreater(float(node.json("status")["clock_lead"][:-1]), 1)
         wait_for("the metric", lambda: 1 < node.metric("lamppost_kv_clock_lead_seconds") < 60)
 
 

@@ -314,7 +314,8 @@ class WitnessRoleTest(ServerTest):
         with Watch(self.witness, key="lock") as watch:
             self.assertEqual(watch.read(), "NODE_IS_WITNESS")
         status = self.witness.post(KV + "Status")
-        self.assertEqual((status["isWitness"], status.get("keys"), status.get("tombstones")), (True, None, None))
+        self.assertEqual((status["shape"], status.get("keys"), status.get("tombstones")),
+                         ("SHAPE_WITNESS", None, None))
 
         self.assertIsNone(reason_of(put(self.witness, record, "A/1", condition={"exists": False})))
         self.assertIn(record, self.witness.cli("scan", "lamppost/witness/"))

@@ -216,7 +216,7 @@ class RoomTest(SnapshotTest):
         wait_for("the directory to be gone", lambda: remove(disk / "data"))
         wait_for("A to notice", lambda: node.post(STATUS).get("filesDeleted"))
         self.leave_free(disk, 0)
-        wait_for("A to find its disk full", lambda: "diskFreeBytes" not in node.post(STATUS))
+        wait_for("A to find its disk full", lambda: node.metric("lamppost_kv_disk_free_bytes") == 0)
         self.assertIn("the node A needs", run(node.address, "snapshot", "save", disk / "last").stderr)
         wait_for("the keys to expire", lambda: node.call("EXISTS", f"{2999:0200}") == 0)
         self.leave_free(disk, 20 * MIB)

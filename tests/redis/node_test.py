@@ -43,7 +43,7 @@ class OneNodeTest(ServerTest):
         client.pipeline("SET text é", ("SET", "data", b"\0\xff"), "INCRBY hits 5", f"SET lease v EX {HOUR_S}")
         self.assertEqual(node.json("get", "text")["value"], "é")
         self.assertEqual(node.json("get", "data")["data"], "AP8=")
-        self.assertAlmostEqual(node.json("ttl", "lease")["ttl_seconds"], HOUR_S, delta=TIMEOUT_S)
+        self.assertAlmostEqual(float(node.json("ttl", "lease")["ttl"][:-1]), HOUR_S, delta=TIMEOUT_S)
         self.assertEqual(node.json("incr", "hits", 2)["value"], "7")
 
         node.cli("put", "other", "port", "--ttl", "1h")
@@ -185,7 +185,7 @@ class OneNodeTest(ServerTest):
         wait_for("two connections", lambda: node.metric("lamppost_kv_redis_connections") == 2)
 
     def test_sigterm_ends_the_node_despite_open_connections(self):
-        node = self.start_node("--drain-ms", 500)
+        node = self.start_node("--drain-timeout", "500ms")
         idle, subscriber, queuing, waiting, halfway, deaf = clients = [self.connect(node) for _ in range(6)]
         idle.call("SET", "large", b"v" * MIB)
         subscriber.call("SUBSCRIBE", "__keyevent@0__:del")

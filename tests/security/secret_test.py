@@ -409,7 +409,7 @@ class HostileWitnessTest(SecretPairTest):
                       attempt(self.primary, *self.admin, "member", "add", f"https://{impostors[1].address}"))
         self.assertEqual(self.log_in(self.primary).pipeline("SET k later", "WAIT 1 1000"), ["OK", 0])
         for impostor in impostors:
-            self.assertEqual(json.loads(attempt(impostor, *self.admin, "-o", "json", "status"))["keys"], "0")
+            self.assertEqual(json.loads(attempt(impostor, *self.admin, "-o", "json", "status"))["keys"], 0)
 
 
 class OptionsTest(ServerTest):

@@ -11,6 +11,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/io/text_output.h"
+#include "services/common/duration_proto.h"
 #include "services/security/access.h"
 
 namespace lamppost::cli {
@@ -131,7 +132,7 @@ absl::Status CheckFault(const RawFunctionArguments& raw, FunctionArguments* argu
   const absl::StatusOr<int64_t> delay_ms = ParseDurationMs(raw.fault_delay);
   if (!delay_ms.ok()) return Wrong("DELAY", delay_ms.status().message());
   if (static_cast<uint64_t>(*delay_ms) > kFaultDelayMsMax) return Wrong("DELAY", "must be at most 1h");
-  arguments->fault.set_delay_ms(static_cast<uint64_t>(*delay_ms));
+  *arguments->fault.mutable_delay() = DurationOfMs(*delay_ms);
   return absl::OkStatus();
 }
 
@@ -217,11 +218,11 @@ absl::StatusOr<uint64_t> ParseDelayMs(absl::string_view what, const std::string&
 absl::Status CheckDelay(const RawLinkFaultArguments& raw, kv::v1::LinkFault* fault) {
   const absl::StatusOr<uint64_t> delay_ms = ParseDelayMs("DELAY", raw.amount);
   if (!delay_ms.ok()) return delay_ms.status();
-  fault->set_delay_ms(*delay_ms);
+  *fault->mutable_delay() = DurationOfMs(*delay_ms);
   if (raw.jitter.empty()) return absl::OkStatus();
   const absl::StatusOr<uint64_t> jitter_ms = ParseDelayMs("--jitter", raw.jitter);
   if (!jitter_ms.ok()) return jitter_ms.status();
-  fault->set_jitter_ms(*jitter_ms);
+  *fault->mutable_jitter() = DurationOfMs(*jitter_ms);
   return absl::OkStatus();
 }
 
@@ -330,7 +331,7 @@ absl::Status CheckLinkFaultArguments(RawLinkFaultArguments* raw) {
   if (!raw->duration.empty()) {
     const absl::StatusOr<int64_t> duration_ms = ParseDurationMs(raw->duration);
     if (!duration_ms.ok()) return Wrong("--for", duration_ms.status().message());
-    arguments->fault.set_for_ms(static_cast<uint64_t>(*duration_ms));
+    *arguments->fault.mutable_duration() = DurationOfMs(*duration_ms);
   }
   return CheckEffect(*raw, arguments->effect, &arguments->fault);
 }
@@ -339,8 +340,9 @@ kv::v1::LinkFault WithEffect(kv::v1::LinkFault existing, const LinkFaultArgument
   kv::v1::LinkFault fault = std::move(existing);
   switch (requested.effect) {
     case LinkEffect::kDelay:
-      fault.set_delay_ms(requested.fault.delay_ms());
-      fault.set_jitter_ms(requested.fault.jitter_ms());
+      *fault.mutable_delay() = requested.fault.delay();
+      fault.clear_jitter();
+      if (requested.fault.has_jitter()) *fault.mutable_jitter() = requested.fault.jitter();
       break;
     case LinkEffect::kDrop:
       fault.set_drop(requested.fault.drop());
@@ -358,7 +360,7 @@ kv::v1::LinkFault WithEffect(kv::v1::LinkFault existing, const LinkFaultArgument
       fault.set_pause(true);
       break;
   }
-  if (requested.fault.for_ms() > 0) fault.set_for_ms(requested.fault.for_ms());
+  if (requested.fault.has_duration()) *fault.mutable_duration() = requested.fault.duration();
   return fault;
 }
 

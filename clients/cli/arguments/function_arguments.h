@@ -83,7 +83,7 @@ struct LinkFaultArguments {
   std::string from;                      // For kSet and kClear. Empty for kClear: all nodes.
   std::string to;                        // As above. Empty for a pause, or for all links of a node.
   LinkWays ways = LinkWays::kBoth;       // For kSet and kClear.
-  kv::v1::LinkFault fault;               // For kSet: only the effect, and for_ms if --for was given.
+  kv::v1::LinkFault fault;               // For kSet: only the effect, and the duration if --for was given.
 };
 
 // The values that CLI11 fills in, before they are checked.

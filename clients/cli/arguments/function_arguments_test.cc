@@ -12,6 +12,7 @@
 #include "clients/cli/arguments/arguments.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/testing/arguments_fixture.h"
+#include "services/common/duration_proto.h"
 
 namespace lamppost::cli {
 namespace {
@@ -84,14 +85,14 @@ TEST_F(FunctionArgumentsTest, ParsesFaultCommands) {
           .functions;
   EXPECT_EQ(delay.fault_action, FaultAction::kAdd);
   EXPECT_EQ(delay.fault.kind(), rpc::v1::FAULT_KIND_DELAY);
-  EXPECT_EQ(delay.fault.delay_ms(), 2000u);
+  EXPECT_EQ(MsOf(delay.fault.delay()), 2000u);
   EXPECT_EQ(delay.fault.method(), "m");
   EXPECT_EQ(delay.fault.times(), 3u);
   EXPECT_EQ(delay.fault.probability(), 0.5);
   EXPECT_EQ(Good({"fault", "rpc", "fail-before"}).functions.fault.kind(), rpc::v1::FAULT_KIND_FAIL_BEFORE);
   EXPECT_EQ(Good({"fault", "rpc", "lose-reply"}).functions.fault.kind(), rpc::v1::FAULT_KIND_LOSE_REPLY);
-  EXPECT_EQ(Good({"fault", "rpc", "crash"}).functions.fault.delay_ms(), 0u);
-  EXPECT_EQ(Good({"fault", "rpc", "crash", "20ms"}).functions.fault.delay_ms(), 20u);
+  EXPECT_EQ(MsOf(Good({"fault", "rpc", "crash"}).functions.fault.delay()), 0u);
+  EXPECT_EQ(MsOf(Good({"fault", "rpc", "crash", "20ms"}).functions.fault.delay()), 20u);
   EXPECT_EQ(Good({"fault", "rpc", "list"}).functions.fault_action, FaultAction::kList);
   EXPECT_EQ(Good({"fault", "rpc", "clear"}).functions.fault_action, FaultAction::kClear);
   EXPECT_EQ(Good({"fault", "rpc", "clear"}).verb, Verb::kFaultRpc);
@@ -149,18 +150,19 @@ TEST_F(LinkFaultArgumentsTest, ParsesDelayAndItsOptions) {
   EXPECT_EQ(plain.from, "A");
   EXPECT_EQ(plain.to, "C");
   EXPECT_EQ(plain.ways, LinkWays::kBoth);
-  EXPECT_EQ(OneLineOf(plain.fault), "delay_ms: 5000");
+  EXPECT_EQ(OneLineOf(plain.fault), "delay { seconds: 5 }");
   const LinkFaultArguments full =
       Good({"delay", "A", "C", "1h", "--jitter", "1.5s", "--one-way", "--for", "30s"});
   EXPECT_EQ(full.ways, LinkWays::kOneWay);
-  EXPECT_EQ(OneLineOf(full.fault), "delay_ms: 3600000 jitter_ms: 1500 for_ms: 30000");
+  EXPECT_EQ(OneLineOf(full.fault),
+            "delay { seconds: 3600 } jitter { seconds: 1 nanos: 500000000 } duration { seconds: 30 }");
 }
 
 TEST_F(LinkFaultArgumentsTest, ParsesEachEffect) {
   EXPECT_EQ(OneLineOf(Good({"drop", "A", "C", "30%"}).fault), "drop: 0.3");
   EXPECT_EQ(OneLineOf(Good({"duplicate", "A", "C", "20%"}).fault), "duplicate: 0.2");
   EXPECT_EQ(OneLineOf(Good({"reorder", "A", "C", "1"}).fault), "reorder: 1");
-  EXPECT_EQ(OneLineOf(Good({"cut", "A", "C", "--for", "1m"}).fault), "cut: true for_ms: 60000");
+  EXPECT_EQ(OneLineOf(Good({"cut", "A", "C", "--for", "1m"}).fault), "cut: true duration { seconds: 60 }");
   const LinkFaultArguments pause = Good({"pause", "A"});
   EXPECT_EQ(OneLineOf(pause.fault), "pause: true");
   EXPECT_EQ(pause.from, "A");
@@ -273,26 +275,31 @@ TEST_F(LinkFaultArgumentsTest, PrintsHelpForFaultCommands) {
 kv::v1::LinkFault ExistingFault() {
   kv::v1::LinkFault fault;
   fault.set_to("C");
-  fault.set_delay_ms(100);
-  fault.set_jitter_ms(50);
+  *fault.mutable_delay() = DurationOfMs(100);
+  *fault.mutable_jitter() = DurationOfMs(50);
   fault.set_drop(0.5);
-  fault.set_for_ms(7000);
+  *fault.mutable_duration() = DurationOfMs(7000);
   return fault;
 }
 
 TEST_F(LinkFaultArgumentsTest, AddsAnEffectToAnExistingFault) {
   EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"cut", "A", "C"}))),
-            "to: \"C\" cut: true delay_ms: 100 jitter_ms: 50 drop: 0.5 for_ms: 7000");
+            "to: \"C\" cut: true delay { nanos: 100000000 } jitter { nanos: 50000000 } drop: 0.5 duration { "
+            "seconds: 7 }");
   EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"duplicate", "A", "C", "1"}))),
-            "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 0.5 duplicate: 1 for_ms: 7000");
+            "to: \"C\" delay { nanos: 100000000 } jitter { nanos: 50000000 } drop: 0.5 duplicate: 1 duration "
+            "{ seconds: 7 }");
   EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"reorder", "A", "C", "1"}))),
-            "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 0.5 reorder: 1 for_ms: 7000");
-  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"drop", "A", "C", "1", "--for", "2s"}))),
-            "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 1 for_ms: 2000");
+            "to: \"C\" delay { nanos: 100000000 } jitter { nanos: 50000000 } drop: 0.5 reorder: 1 duration { "
+            "seconds: 7 }");
+  EXPECT_EQ(
+      OneLineOf(WithEffect(ExistingFault(), Good({"drop", "A", "C", "1", "--for", "2s"}))),
+      "to: \"C\" delay { nanos: 100000000 } jitter { nanos: 50000000 } drop: 1 duration { seconds: 2 }");
   EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"delay", "A", "C", "2s"}))),
-            "to: \"C\" delay_ms: 2000 drop: 0.5 for_ms: 7000")
+            "to: \"C\" delay { seconds: 2 } drop: 0.5 duration { seconds: 7 }")
       << "a delay and its jitter are one effect";
-  EXPECT_EQ(OneLineOf(WithEffect({}, Good({"pause", "A", "--for", "2s"}))), "pause: true for_ms: 2000");
+  EXPECT_EQ(OneLineOf(WithEffect({}, Good({"pause", "A", "--for", "2s"}))),
+            "pause: true duration { seconds: 2 }");
 }
 
 }  // namespace

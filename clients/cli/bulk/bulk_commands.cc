@@ -64,7 +64,7 @@ std::string Summary(const LoadEnd& end, int64_t elapsed_ms, OutputFormat format)
   if (format == OutputFormat::kJson) {
     return absl::StrCat(Line({{"lines_written", end.lines_written},
                               {"batches", end.batches_written},
-                              {"elapsed_ms", elapsed_ms}}),
+                              {"elapsed", DurationText(elapsed_ms)}}),
                         "\n");
   }
   const double rate =

@@ -147,8 +147,8 @@ int CopyReport::Finish(uint64_t written) {
   if (format_ == OutputFormat::kJson) {
     summary = absl::StrCat(left_out_ == 0 ? "{\"left_out\":[" : "\n", "],\"differs\":[", differences_.json,
                            "],\"not_checked\":[", not_checked_.json, "],\"",
-                           is_dry_run ? "keys_to_write" : "keys_written", "\":", written,
-                           ",\"elapsed_ms\":", elapsed_ms, "}\n");
+                           is_dry_run ? "keys_to_write" : "keys_written", "\":", written, ",\"elapsed\":\"",
+                           DurationText(elapsed_ms), "\"}\n");
   } else if (format_ != OutputFormat::kRaw) {
     const std::string keys = absl::StrCat(written, written == 1 ? " key" : " keys");
     summary = is_dry_run ? absl::StrFormat("would %s %s, and leave out %d", verb_, keys, left_out_)

@@ -22,6 +22,7 @@
 #include "clients/cli/io/text_output.h"
 #include "services/clock/clock.h"
 #include "services/common/byte_size.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -255,7 +256,7 @@ Cell HealthSummary(const kv::v1::StatusResponse& status) {
     if (peer.health() == kv::v1::HEALTH_UNREACHABLE) findings.push_back(name + " is unreachable");
     if (peer.health() == kv::v1::HEALTH_DIVERGED) findings.push_back(name + " has diverged");
     if (peer.health() != kv::v1::HEALTH_BEHIND) continue;
-    findings.push_back(peer.lead_ms() > peer.lag_ms()
+    findings.push_back(MsOf(peer.lead()) > MsOf(peer.lag())
                            ? absl::StrCat(Printable(status.node_id()), " is behind ", name)
                            : name + " is behind");
   }
@@ -264,17 +265,17 @@ Cell HealthSummary(const kv::v1::StatusResponse& status) {
 }
 
 Cell DiskSpace(const kv::v1::StatusResponse& status) {
-  const std::string free = RoundedByteSize(status.disk_free_bytes()) + " free";
-  if (!status.disk_nearly_full()) return free;
+  const std::string free = RoundedByteSize(status.disk().free_bytes()) + " free";
+  if (!status.disk().nearly_full()) return free;
   return Cell(
       absl::StrCat(status.write_refusal() == kv::v1::WRITE_REFUSAL_DISK_FULL ? "full: " : "nearly full: ",
-                   free, ", and writes need ", RoundedByteSize(status.disk_reserve_bytes()),
+                   free, ", and writes need ", RoundedByteSize(status.disk().reserve_bytes()),
                    " and room to compact; delete keys, or enlarge the volume"),
       Style::kBad);
 }
 
 Cell BackupSummary(const kv::v1::BackupStatus& backup) {
-  const std::string newest = backup.has_saved() ? BackupTime(backup) : "none yet";
+  const std::string newest = backup.has_saved_at() ? BackupTime(backup) : "none yet";
   if (!backup.failed() && !backup.overdue()) return newest;
   return Cell(newest + (backup.failed() ? "; the latest attempt has failed" : "; overdue"), Style::kBad);
 }
@@ -293,18 +294,18 @@ std::string Detail(const kv::v1::PeerStatus& peer) {
 
 // "0", or "1 write, 15s".
 std::string Lag(const kv::v1::PeerStatus& peer) {
-  if (!peer.has_lag_writes()) return "?";
-  if (peer.lag_writes() == 0) return "0";
+  if (!peer.has_lag_keys()) return "?";
+  if (peer.lag_keys() == 0) return "0";
   constexpr uint64_t kCountedMax = 10'000;
-  return absl::StrCat(peer.lag_writes(), peer.lag_writes() == kCountedMax ? "+" : "",
-                      peer.lag_writes() == 1 ? " write, " : " writes, ",
-                      FormatDurationMs(static_cast<int64_t>(peer.lag_ms())));
+  return absl::StrCat(peer.lag_keys(), peer.lag_keys() == kCountedMax ? "+" : "",
+                      peer.lag_keys() == 1 ? " write, " : " writes, ",
+                      FormatDurationMs(SignedMsOf(peer.lag())));
 }
 
 // "0", "+1s" if the peer's wall clock is ahead, or "-250ms".
 std::string ClockOffset(const kv::v1::PeerStatus& peer) {
-  if (!peer.has_clock_offset_ms()) return "?";
-  const int64_t offset_ms = std::max(peer.clock_offset_ms(), -INT64_MAX);
+  if (!peer.has_clock_offset()) return "?";
+  const int64_t offset_ms = SignedMsOf(peer.clock_offset());
   if (offset_ms == 0) return "0";
   return absl::StrCat(offset_ms > 0 ? "+" : "-", FormatDurationMs(std::abs(offset_ms)));
 }
@@ -313,7 +314,7 @@ std::string ClockOffset(const kv::v1::PeerStatus& peer) {
 Cell ClockText(const kv::v1::StatusResponse& status) {
   constexpr int64_t kHarmlessLeadMs = 1000;  // As for the offset between two wall clocks.
   const std::string text = absl::StrCat(status.clock().counter(), " (", EnumWord(status.clock_kind()));
-  const auto lead_ms = static_cast<int64_t>(status.clock_lead_ms());
+  const int64_t lead_ms = SignedMsOf(status.clock_lead());
   if (lead_ms <= kHarmlessLeadMs) return text + ")";
   return Cell(absl::StrCat(text, ", ", FormatDurationMs(lead_ms), " ahead of the wall clock)"), Style::kBad);
 }
@@ -383,8 +384,8 @@ std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()), HealthWord(peer.health()),
                Cell(EnumWord(peer.state()), StyleOf(peer.state())), Lag(peer),
-               peer.has_last_answer_ms()
-                   ? absl::StrCat(FormatDurationMs(static_cast<int64_t>(peer.last_answer_ms())), " ago")
+               peer.has_last_answer_age()
+                   ? absl::StrCat(FormatDurationMs(SignedMsOf(peer.last_answer_age())), " ago")
                    : "never",
                ClockOffset(peer), peer.content_hash().empty() ? "?" : Printable(peer.content_hash()),
                Printable(peer.address()), Detail(peer)});
@@ -423,13 +424,13 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
       status.cluster_id().empty() ? "" : absl::StrCat(", id ", status.cluster_id());
   table.Add({Title("cluster"), Printable(status.cluster() + cluster_id)});
   table.Add({Title("version"), Printable(status.version())});
-  table.Add({Title("up"), FormatDurationMs(static_cast<int64_t>(status.uptime_ms()))});
+  table.Add({Title("up"), FormatDurationMs(SignedMsOf(status.uptime()))});
   if (!status.damage().empty()) table.Add({Title("damage"), Cell(Printable(status.damage()), Style::kBad)});
   for (const std::string& store : status.set_aside()) {
     table.Add({Title("set aside"), absl::StrCat("a damaged store; at the node's host, run: lamppost --node ",
                                                 address, " rescue ", Printable(store))});
   }
-  if (status.write_refusal() != kv::v1::WRITE_REFUSAL_UNSPECIFIED) {
+  if (status.has_write_refusal()) {
     table.Add({Title("writes"), Cell("rejected: " + EnumReason(status.write_refusal()), Style::kBad)});
   }
   if (const absl::string_view why = WhyUnready(status.state()); !why.empty()) {
@@ -456,7 +457,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
     if (status.has_pair()) pair_views[PairSummary(status).text].push_back(Printable(status.node_id()));
     if (!status.damage().empty() || !status.set_aside().empty())
       absl::StrAppend(&notes, node.address, ": has a damaged store; see the status of this node alone\n");
-    if (status.disk_nearly_full())
+    if (status.disk().nearly_full())
       absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
     table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),
                OriginText(Printable(status.node_id()), status.incarnation()), ClockText(status),
@@ -552,8 +553,8 @@ std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v
 
 std::string Answered(const kv::v1::Member& member, absl::Time now) {
   if (member.self()) return "this node";
-  if (!member.has_last_answer()) return member.state() == kv::v1::MEMBER_STATE_REMOVED ? "-" : "never";
-  const absl::Duration ago = now - TimeOf(member.last_answer());
+  if (!member.has_last_answer_at()) return member.state() == kv::v1::MEMBER_STATE_REMOVED ? "-" : "never";
+  const absl::Duration ago = now - TimeOf(member.last_answer_at());
   return absl::StrCat(FormatDurationMs(std::max<int64_t>(0, absl::ToInt64Milliseconds(ago))), " ago");
 }
 

@@ -21,6 +21,7 @@
 #include "clients/cli/testing/run_words.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
@@ -42,7 +43,7 @@ client::Result<kv::v1::ListMembersResponse> ExampleMembers() {
   member->set_node_id("B\x1b");
   member->set_address("http://h:2");
   member->set_state(kv::v1::MEMBER_STATE_MEMBER);
-  member->mutable_last_answer()->set_seconds(kNowSeconds - 3);
+  member->mutable_last_answer_at()->set_seconds(kNowSeconds - 3);
   member = result.response.add_members();
   member->set_node_id("C");
   member->set_address("http://h:3");
@@ -321,8 +322,8 @@ kv::v1::StatusResponse ExampleStatus() {
   status.set_state(kv::v1::NODE_STATE_SERVING);
   status.set_health(kv::v1::HEALTH_UNREACHABLE);
   status.set_store_bytes(1536);
-  status.set_disk_free_bytes(1 << 30);
-  status.set_disk_reserve_bytes(64 << 20);
+  status.mutable_disk()->set_free_bytes(1 << 30);
+  status.mutable_disk()->set_reserve_bytes(64 << 20);
   status.set_keys(3);
   status.set_tombstones(1);
   status.set_content_hash("0123456789abcdef0123456789abcdef");
@@ -337,17 +338,17 @@ kv::v1::StatusResponse ExampleStatus() {
   status.set_ledger_open(2);
   status.set_ledger_dropped(5);
   status.set_durability(kv::v1::DURABILITY_SYNC);
-  status.set_uptime_ms(61'000);
+  *status.mutable_uptime() = DurationOfMs(61'000);
   kv::v1::PeerStatus* peer = status.add_peers();
   peer->set_node_id("B");
   peer->set_address("http://h:2");
   peer->set_state(kv::v1::PEER_STATE_CATCHING_UP);
-  peer->set_clock_offset_ms(-250);
+  *peer->mutable_clock_offset() = DurationOfMs(-250);
   peer->set_health(kv::v1::HEALTH_BEHIND);
-  peer->set_lag(19);
-  peer->set_lag_writes(2);
-  peer->set_lag_ms(15'300);
-  peer->set_last_answer_ms(40);
+  peer->set_lag_counters(19);
+  peer->set_lag_keys(2);
+  *peer->mutable_lag() = DurationOfMs(15'300);
+  *peer->mutable_last_answer_age() = DurationOfMs(40);
   peer = status.add_peers();
   peer->set_address("http://h:3");
   peer->set_state(kv::v1::PEER_STATE_DOWN);
@@ -388,8 +389,8 @@ TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
 TEST(StatusFormatTest, ShowsPeerLagInWritesAndTime) {
   const auto lag = [](uint64_t writes, uint64_t ms) {
     kv::v1::StatusResponse status = ExampleStatus();
-    status.mutable_peers(0)->set_lag_writes(writes);
-    status.mutable_peers(0)->set_lag_ms(ms);
+    status.mutable_peers(0)->set_lag_keys(writes);
+    *status.mutable_peers(0)->mutable_lag() = DurationOfMs(ms);
     return FormatStatus(status, "h:1", Colour::kOff);
   };
   EXPECT_NE(lag(0, 0).find("catching_up  0    40ms ago"), std::string::npos);
@@ -404,7 +405,7 @@ TEST(StatusFormatTest, SaysWhichNodeIsNotInSync) {
     status.mutable_peers()->RemoveLast();
     status.set_health(health);
     status.mutable_peers(0)->set_health(health);
-    status.mutable_peers(0)->set_lead_ms(lead_ms);
+    *status.mutable_peers(0)->mutable_lead() = DurationOfMs(lead_ms);
     return FormatStatus(status, "h:1", Colour::kOff);
   };
   EXPECT_THAT(shown(kv::v1::HEALTH_IN_SYNC, 0), HasSubstr("health          in sync\n"));
@@ -443,7 +444,7 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
   nodes[0].address = "h:1";
   nodes[0].result.response = ExampleStatus();
   nodes[0].result.response.mutable_peers()->RemoveLast();
-  nodes[0].result.response.set_disk_nearly_full(true);
+  nodes[0].result.response.mutable_disk()->set_nearly_full(true);
   nodes[1].address = "h:2";
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
   EXPECT_EQ(FormatStatuses(nodes, Colour::kOff),
@@ -491,13 +492,13 @@ TEST(WitnessFormatTest, ShowsThatOnlyThePeerHasAWitness) {
 
 TEST(StatusFormatTest, FormatsTheStatusAsProtobufJson) {
   const Json status = *MessageJson(ExampleStatus());
-  EXPECT_EQ(status.at("gc_watermark"), "90");
+  EXPECT_EQ(status.at("gc_watermark"), 90);
   EXPECT_EQ(status.at("converged"), false);
   EXPECT_EQ(status.at("link_faults"), 0);
   const Json& peer = status.at("peers").at(1);
   EXPECT_EQ(peer.at("state"), "PEER_STATE_DOWN");
   EXPECT_EQ(peer.at("version_vector"), Json::array());
-  EXPECT_FALSE(peer.contains("lag_writes")) << "an unknown lag must not look like none";
+  EXPECT_FALSE(peer.contains("lag_keys")) << "an unknown lag must not look like none";
   kv::v1::StatusResponse parsed;
   ASSERT_TRUE(google::protobuf::util::JsonStringToMessage(Line(status), &parsed).ok());
   EXPECT_EQ(parsed.SerializeAsString(), ExampleStatus().SerializeAsString());

@@ -17,6 +17,7 @@
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 
@@ -243,7 +244,7 @@ int Set(Context* context, std::vector<Way> ways) {
 // Whether the fault holds writes back for so long that a relay can overtake them.
 bool IsSlowerThanRelay(const LinkFault& fault) {
   constexpr uint64_t kRelayMsMin = 1000;
-  return fault.cut() || fault.pause() || fault.delay_ms() + fault.jitter_ms() > kRelayMsMin;
+  return fault.cut() || fault.pause() || MsOf(fault.delay()) + MsOf(fault.jitter()) > kRelayMsMin;
 }
 
 // Whether both nodes run, and no fault holds back the writes from one to the other.
@@ -318,13 +319,13 @@ std::string Share(double share) {
 }
 
 std::string DelayText(const LinkFault& fault) {
-  if (fault.jitter_ms() == 0) return ExactDuration(fault.delay_ms());
-  return absl::StrCat(ExactDuration(fault.delay_ms()), " to ",
-                      ExactDuration(fault.delay_ms() + fault.jitter_ms()));
+  if (MsOf(fault.jitter()) == 0) return ExactDuration(MsOf(fault.delay()));
+  return absl::StrCat(ExactDuration(MsOf(fault.delay())), " to ",
+                      ExactDuration(MsOf(fault.delay()) + MsOf(fault.jitter())));
 }
 
 std::string LeftText(const LinkFault& fault) {
-  return fault.for_ms() == 0 ? "until cleared" : FormatDurationMs(static_cast<int64_t>(fault.for_ms()));
+  return MsOf(fault.duration()) == 0 ? "until cleared" : FormatDurationMs(SignedMsOf(fault.duration()));
 }
 
 // Returns "A to C", or "A" for a pause.
@@ -379,7 +380,8 @@ std::string Table(const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse>>&
 std::string LinkFaultText(const LinkFault& fault) {
   if (fault.pause()) return "pause";
   std::vector<std::string> effects;
-  if (fault.delay_ms() + fault.jitter_ms() > 0) effects.push_back(absl::StrCat("delay ", DelayText(fault)));
+  if (MsOf(fault.delay()) + MsOf(fault.jitter()) > 0)
+    effects.push_back(absl::StrCat("delay ", DelayText(fault)));
   if (fault.drop() > 0) effects.push_back(absl::StrCat("drop ", Share(fault.drop())));
   if (fault.duplicate() > 0) effects.push_back(absl::StrCat("duplicate ", Share(fault.duplicate())));
   if (fault.reorder() > 0) effects.push_back(absl::StrCat("reorder ", Share(fault.reorder())));
@@ -396,9 +398,9 @@ std::string FormatPlacedFaults(const std::vector<PlacedFault>& faults, OutputFor
     if (format == OutputFormat::kRaw) {
       text += RawLine(placed.node_id, fault);
     } else {
-      absl::StrAppend(&text, "OK ", WayText(placed.node_id, fault), ": ", LinkFaultText(fault),
-                      fault.for_ms() == 0 ? ", until cleared" : absl::StrCat(", for ", LeftText(fault)),
-                      "\n");
+      absl::StrAppend(
+          &text, "OK ", WayText(placed.node_id, fault), ": ", LinkFaultText(fault),
+          MsOf(fault.duration()) == 0 ? ", until cleared" : absl::StrCat(", for ", LeftText(fault)), "\n");
     }
   }
   if (format == OutputFormat::kJson) return TerminalJson({{"nodes", std::move(nodes)}}) + "\n";

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "clients/cli/io/json_output.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 
 namespace lamppost::cli {
@@ -15,18 +16,18 @@ using ClearAnswer = NodeAnswer<kv::v1::ClearLinkFaultsResponse>;
 LinkFault Delay(const std::string& to) {
   LinkFault fault;
   fault.set_to(to);
-  fault.set_delay_ms(5000);
+  *fault.mutable_delay() = DurationOfMs(5000);
   return fault;
 }
 
 LinkFault CombinedFault() {
   LinkFault fault = Delay("C");
-  fault.set_jitter_ms(1500);
+  *fault.mutable_jitter() = DurationOfMs(1500);
   fault.set_drop(0.07);
   fault.set_duplicate(0.2);
   fault.set_reorder(1);
   fault.set_cut(true);
-  fault.set_for_ms(29'400);
+  *fault.mutable_duration() = DurationOfMs(29'400);
   fault.set_dropped(3);
   fault.set_delayed(12);
   fault.set_duplicated(4);
@@ -61,7 +62,7 @@ TEST(LinkFaultFormatTest, DescribesEffects) {
   EXPECT_EQ(LinkFaultText(CombinedFault()), "delay 5s to 6.5s, drop 7%, duplicate 20%, reorder 100%, cut");
   EXPECT_EQ(LinkFaultText(Pause()), "pause");
   LinkFault fault;
-  fault.set_jitter_ms(90'000);
+  *fault.mutable_jitter() = DurationOfMs(90'000);
   EXPECT_EQ(LinkFaultText(fault), "delay 0 to 1m30s") << "another client may set a jitter without a delay";
 }
 
@@ -102,7 +103,7 @@ TEST(LinkFaultFormatTest, ListsFaultsAsRawText) {
 
 TEST(LinkFaultFormatTest, ListsFaultsAsJson) {
   Json nodes = Json::parse(FormatLinkFaults(ExampleAnswers(), OutputFormat::kJson, Colour::kOff))["nodes"];
-  EXPECT_EQ(nodes[0]["faults"][1]["for_ms"], "29400");
+  EXPECT_EQ(nodes[0]["faults"][1]["duration"], "29.400s");
   EXPECT_EQ(nodes[0]["faults"][1]["drop"], 0.07);
   EXPECT_EQ(nodes[1]["error"]["reason"], "FAULTS_DISABLED");
   EXPECT_EQ(nodes[2]["node_id"], "C");
@@ -111,7 +112,7 @@ TEST(LinkFaultFormatTest, ListsFaultsAsJson) {
 
 TEST(LinkFaultFormatTest, FormatsNewFaults) {
   LinkFault limited = Delay("C");
-  limited.set_for_ms(30'000);
+  *limited.mutable_duration() = DurationOfMs(30'000);
   const std::vector<PlacedFault> faults = {{"A", "h:1", limited}, {"C", "h:3", Delay("A")}};
   EXPECT_EQ(FormatPlacedFaults(faults, OutputFormat::kTable),
             "OK A to C: delay 5s, for 30s\nOK C to A: delay 5s, until cleared\n");
@@ -119,8 +120,8 @@ TEST(LinkFaultFormatTest, FormatsNewFaults) {
             "OK A: pause, until cleared\n");
   EXPECT_EQ(FormatPlacedFaults(faults, OutputFormat::kRaw), "A\tC\tdelay 5s\nC\tA\tdelay 5s\n");
   EXPECT_EQ(FormatPlacedFaults({{"A", "h:1", limited}}, OutputFormat::kJson),
-            R"({"nodes":[{"node_id":"A","address":"h:1","cut":false,"delay_ms":"5000","delayed":"0",)"
-            R"("drop":0,"dropped":"0","duplicate":0,"duplicated":"0","for_ms":"30000","jitter_ms":"0",)"
+            R"({"nodes":[{"node_id":"A","address":"h:1","cut":false,"delay":"5s","delayed":0,)"
+            R"("drop":0,"dropped":0,"duplicate":0,"duplicated":0,"duration":"30s",)"
             R"("pause":false,"reorder":0,"to":"C"}]})"
             "\n");
 }

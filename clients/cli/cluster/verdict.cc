@@ -15,6 +15,7 @@
 #include "clients/cli/setup/settings.h"
 #include "services/common/address.h"
 #include "services/common/byte_size.h"
+#include "services/common/duration_proto.h"
 #include "services/kv/core/store/record.h"
 
 namespace lamppost::cli {
@@ -34,7 +35,7 @@ std::string WithVerb(const NodeNames& names, absl::string_view singular, absl::s
 }
 
 bool IsWitnessAnswer(const NodeStatus& node) {
-  return node.result.ok() && node.result.response.is_witness();
+  return node.result.ok() && node.result.response.shape() == kv::v1::SHAPE_WITNESS;
 }
 
 std::string HostPortOf(const kv::v1::PeerStatus& peer) {
@@ -154,8 +155,7 @@ class ClusterPicture {
 bool IsServing(const ClusterPicture& cluster, const std::string& name) {
   const kv::v1::StatusResponse* const own = cluster.AnswerOf(name);
   if (own != nullptr) {
-    return own->state() == kv::v1::NODE_STATE_SERVING &&
-           own->write_refusal() == kv::v1::WRITE_REFUSAL_UNSPECIFIED &&
+    return own->state() == kv::v1::NODE_STATE_SERVING && !own->has_write_refusal() &&
            (!cluster.IsPair() || own->pair().primary() == name);
   }
   const auto follows = [&](const kv::v1::StatusResponse* status) {
@@ -413,7 +413,7 @@ class FindingSearch {
 
   bool HasJustStarted(const std::string& name) const {
     const kv::v1::StatusResponse* const status = cluster_.AnswerOf(name);
-    return !cluster_.HasInjectedFaults() && status != nullptr && status->uptime_ms() < kStartMs;
+    return !cluster_.HasInjectedFaults() && status != nullptr && MsOf(status->uptime()) < kStartMs;
   }
 
   // Whether the node reaches the peer, while the peer cannot connect to the node's port.
@@ -570,8 +570,8 @@ class FindingSearch {
     std::map<std::string, uint64_t> lags_ms;
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (peer->health() != kv::v1::HEALTH_BEHIND) continue;
-      uint64_t& lag_ms = lags_ms[peer->lead_ms() > peer->lag_ms() ? from : to];
-      lag_ms = std::max({lag_ms, peer->lead_ms(), peer->lag_ms()});
+      uint64_t& lag_ms = lags_ms[MsOf(peer->lead()) > MsOf(peer->lag()) ? from : to];
+      lag_ms = std::max({lag_ms, MsOf(peer->lead()), MsOf(peer->lag())});
     }
     for (const auto& [name, lag_ms] : lags_ms) {
       Add(section::kBehind,
@@ -622,8 +622,7 @@ class FindingSearch {
 
   void FindWrongClocks() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
-      if (peer->clock_offset_ms() >= -kClockErrorMsMax && peer->clock_offset_ms() <= kClockErrorMsMax)
-        continue;
+      if (std::abs(SignedMsOf(peer->clock_offset())) <= kClockErrorMsMax) continue;
       Add(section::kClocks,
           {absl::StrCat("the wall clocks of ", Enumerate({from, to}), " differ by more than a second"),
            "Check their time synchronization, because a clock that is ahead lets values expire early."});
@@ -652,13 +651,13 @@ class FindingSearch {
   void FindLateBackup(const kv::v1::StatusResponse& status) {
     const kv::v1::BackupStatus& backup = status.backup();
     const std::string& id = status.node_id();
-    if (status.removed()) return;
+    if (status.state() == kv::v1::NODE_STATE_REMOVED) return;
     if (backup.failed() || backup.overdue()) {
       Add(section::kBackup,
-          {backup.failed()      ? absl::StrCat("the latest backup of ", id, " has failed")
-           : backup.has_saved() ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ",
-                                               BackupTime(backup), ")")
-                                : absl::StrCat("the first backup of ", id, " is overdue"),
+          {backup.failed()         ? absl::StrCat("the latest backup of ", id, " has failed")
+           : backup.has_saved_at() ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ",
+                                                  BackupTime(backup), ")")
+                                   : absl::StrCat("the first backup of ", id, " is overdue"),
            absl::StrCat("At the host of ", id, ", ", StepBeforeBackup(backup),
                         ", and then run 'systemctl start lamppost-backup'."),
            Verdict::Level::kNeedsAttention});
@@ -705,15 +704,15 @@ class FindingSearch {
                         ", but the disk of ", id, " has room for only ", RoundedByteSize(room_bytes)),
            "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing.");
     }
-    if (status.disk_nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
+    if (status.disk().nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
       warn(section::kFullDisk,
-           absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk_free_bytes()),
+           absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk().free_bytes()),
                         " free)"),
            "Enlarge the volume, or delete keys.");
     }
-    if (status.clock_lead_ms() > uint64_t{kClockErrorMsMax}) {
+    if (MsOf(status.clock_lead()) > uint64_t{kClockErrorMsMax}) {
       warn(section::kClocks,
-           absl::StrCat("the hybrid clock of ", id, " is ", Duration(status.clock_lead_ms()),
+           absl::StrCat("the hybrid clock of ", id, " is ", Duration(MsOf(status.clock_lead())),
                         " ahead of its wall clock, so an earlier write can win"),
            "Check the time synchronization of all hosts.");
     }
@@ -723,8 +722,8 @@ class FindingSearch {
   // up to a limit.
   static uint64_t RoomForData(const kv::v1::StatusResponse& status) {
     constexpr uint64_t kCompactionBytesMax = 500'000'000;
-    uint64_t bytes = status.store_bytes() + status.disk_free_bytes();
-    bytes -= std::min(bytes, status.disk_reserve_bytes());
+    uint64_t bytes = status.store_bytes() + status.disk().free_bytes();
+    bytes -= std::min(bytes, status.disk().reserve_bytes());
     return bytes - std::min(bytes / 2, kCompactionBytesMax);
   }
 
@@ -857,7 +856,8 @@ bool ServesAlone(const kv::v1::StatusResponse& status) {
   // A replica counts, too, because it is about to take over from a primary that has failed.
   const bool serves = status.has_pair() ? !pair.primary().empty() && has_every_write(status.node_id())
                                         : status.state() == kv::v1::NODE_STATE_SERVING;
-  return serves && !status.is_witness() && absl::c_none_of(status.peers(), could_take_over);
+  return serves && status.shape() != kv::v1::SHAPE_WITNESS &&
+         absl::c_none_of(status.peers(), could_take_over);
 }
 
 // A node begins to report a loss only when it refuses its clients, so its peer may be later. While the two
@@ -875,7 +875,7 @@ bool MayForceBeside(const kv::v1::StatusResponse& survivor, const kv::v1::Status
 }
 
 std::string BackupTime(const kv::v1::BackupStatus& backup) {
-  return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(backup.saved().seconds()),
+  return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(backup.saved_at().seconds()),
                           absl::UTCTimeZone());
 }
 

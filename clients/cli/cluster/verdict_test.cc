@@ -21,7 +21,7 @@ class VerdictTest : public ::testing::Test {
     NodeStatus node{std::string(1, id) + ":1", {}};
     kv::v1::StatusResponse& status = node.result.response;
     status.set_node_id(std::string(1, id));
-    Merge("state: NODE_STATE_SERVING uptime_ms: 3600000", &status);
+    Merge("state: NODE_STATE_SERVING uptime { seconds: 3600 }", &status);
     Merge(more, &status);
     for (const char peer_id : peers) {
       kv::v1::PeerStatus* const peer = status.add_peers();
@@ -45,7 +45,7 @@ class VerdictTest : public ::testing::Test {
 };
 
 TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
-  EXPECT_EQ(Sentence({Answer('A', "", "write_refusal: WRITE_REFUSAL_DISK_FULL disk_nearly_full: true")}),
+  EXPECT_EQ(Sentence({Answer('A', "", "write_refusal: WRITE_REFUSAL_DISK_FULL disk { nearly_full: true }")}),
             "Not served: the disk of A is full; A does not serve.");
 }
 
@@ -164,8 +164,8 @@ TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {
   const auto sentence_with = [&](uint64_t limit_mib, uint64_t free_mib_at_b) {
     const auto status = [&](uint64_t free_mib) {
       return absl::StrCat(in_sync_, " redis { maxmemory_bytes: ", limit_mib << 20, " }",
-                          " store_bytes: ", 20 << 20, " disk_reserve_bytes: ", 64 << 20,
-                          " disk_free_bytes: ", free_mib << 20);
+                          " store_bytes: ", 20 << 20, " disk { reserve_bytes: ", 64 << 20,
+                          " free_bytes: ", free_mib << 20, " }");
     };
     return Sentence({Answer('A', "B", status(100'000)), Answer('B', "A", status(free_mib_at_b))});
   };
@@ -202,7 +202,7 @@ TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
 }
 
 TEST_F(VerdictTest, AWitnessIsNoNode) {
-  const NodeStatus witness = Answer('W', "", "is_witness: true");
+  const NodeStatus witness = Answer('W', "", "shape: SHAPE_WITNESS");
   const Verdict verdict = JudgeCluster({witness});
   EXPECT_EQ(verdict.sentence,
             "No verdict: W:1 is a witness, which does not know whether its nodes serve; ask a node.");
@@ -215,7 +215,7 @@ TEST_F(VerdictTest, AWitnessIsNoNode) {
 }
 
 TEST_F(VerdictTest, StartingNodesAreNotCutOff) {
-  const std::string start = "state: NODE_STATE_DECIDING uptime_ms: 100";
+  const std::string start = "state: NODE_STATE_DECIDING uptime { seconds: 0 nanos: 100000000 }";
   const std::string unknown = absl::StrCat(kLost, "node_id: ''");
   EXPECT_EQ(Sentence({Answer('A', "AB", start, unknown), Answer('B', "AB", start, unknown)}),
             "Not served: A and B have just started, and are not connected yet; A and B do not serve.");
@@ -295,11 +295,11 @@ TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
             "B is not in sync with the primary");
   EXPECT_EQ(first_finding({Answer('A', "B", in_sync_ + Pair("witness { answers: true problem: 'why' }"))}),
             "why");
-  EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_BEHIND lead_ms: 5000")}),
+  EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_BEHIND lead { seconds: 5 }")}),
             "A is behind by 5s");
   EXPECT_EQ(first_finding({Answer('A', "B", "", "health: HEALTH_DIVERGED")}),
             "A and B have the same writes, but different data");
-  EXPECT_EQ(first_finding({Answer('A', "B", "", "clock_offset_ms: -1500")}),
+  EXPECT_EQ(first_finding({Answer('A', "B", "", "clock_offset { seconds: -2 }")}),
             "the wall clocks of A and B differ by more than a second");
   EXPECT_EQ(first_finding({Answer('A', ""), Answer('B', "")}), "A does not know B as a member");
   EXPECT_EQ(

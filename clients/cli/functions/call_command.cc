@@ -21,6 +21,7 @@
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/function_stub.h"
 #include "clients/cpp/struct_json.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -249,7 +250,7 @@ Json ProgressJson(const rpc::v1::Progress& progress) {
 void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
   (*object)["started"] = TimestampJson(outcome.started());
   (*object)["finished"] = TimestampJson(outcome.finished());
-  (*object)["run_ms"] = outcome.elapsed_ms();
+  (*object)["run_duration"] = DurationText(MsOf(outcome.run_duration()));
 }
 
 std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const rpc::Json& params) {
@@ -282,10 +283,13 @@ Json OutcomeJson(const rpc::v1::Outcome& outcome) {
 }
 
 Json CallJson(const client::FunctionCallResult& result) {
-  Json object = {{"request_id", result.request_id}, {"outcome", OutcomeJson(result.answer)},
-                 {"replayed", result.replayed},     {"attempts", result.attempts},
-                 {"server", result.server},         {"clock", result.server_clock},
-                 {"elapsed_ms", result.elapsed_ms}};
+  Json object = {{"request_id", result.request_id},
+                 {"outcome", OutcomeJson(result.answer)},
+                 {"replayed", result.replayed},
+                 {"attempts", result.attempts},
+                 {"server", result.server},
+                 {"clock", TimestampJson(result.server_clock)},
+                 {"elapsed", DurationText(result.elapsed_ms)}};
   AddRun(result.answer, &object);
   return object;
 }
@@ -310,7 +314,7 @@ Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view 
                  {"outcome", nullptr},
                  {"progress", nullptr},
                  {"server", std::string(server)},
-                 {"clock", response.clock().counter()}};
+                 {"clock", TimestampJson(response.clock())}};
   if (response.has_progress()) object["progress"] = ProgressJson(response.progress());
   if (response.has_outcome()) {
     object["outcome"] = OutcomeJson(response.outcome());

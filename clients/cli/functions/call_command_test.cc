@@ -20,6 +20,7 @@
 #include "clients/cli/run.h"
 #include "clients/cpp/testing/fake_function_service.h"
 #include "clients/cpp/testing/fake_kv_service.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 
 namespace lamppost::cli {
@@ -83,15 +84,15 @@ TEST(CallFormatTest, FormatsACallAsJson) {
   result.attempts = 2;
   result.elapsed_ms = 30;
   result.replayed = true;
-  result.server_clock = 12;
+  result.server_clock.set_counter(12);
   result.answer.mutable_result()->set_number_value(3);
-  result.answer.set_elapsed_ms(5);
+  *result.answer.mutable_run_duration() = DurationOfMs(5);
   result.answer.mutable_started()->set_counter(7);
-  EXPECT_EQ(
-      CallJson(result).dump(),
-      R"({"request_id":"id","outcome":{"result":3},"replayed":true,"attempts":2,"server":"h:1","clock":12,)"
-      R"("elapsed_ms":30,"started":{"counter":7,"node_id":"","incarnation":"0"},)"
-      R"("finished":{"counter":0,"node_id":"","incarnation":"0"},"run_ms":5})");
+  EXPECT_EQ(CallJson(result).dump(),
+            R"({"request_id":"id","outcome":{"result":3},"replayed":true,"attempts":2,"server":"h:1",)"
+            R"("clock":{"counter":12,"node_id":"","incarnation":"0"},)"
+            R"("elapsed":"0.030s","started":{"counter":7,"node_id":"","incarnation":"0"},)"
+            R"("finished":{"counter":0,"node_id":"","incarnation":"0"},"run_duration":"0.005s"})");
 }
 
 TEST(CallFormatTest, BuildsACommandThatRepeatsTheCall) {
@@ -543,7 +544,7 @@ TEST_F(FunctionCommandsTest, SetsListsAndClearsFaultsOnEachServer) {
   EXPECT_EQ(Run({"--server", both, "fault", "rpc", "crash", "20ms", "--times", "2"}), 0) << err_;
   EXPECT_EQ(out_, "OK crash at " + server_.address() + "\nOK crash at " + other.address() + "\n");
   ASSERT_EQ(other.faults().faults().size(), 1u);
-  EXPECT_EQ(other.faults().faults()[0].delay_ms(), 20u);
+  EXPECT_EQ(MsOf(other.faults().faults()[0].delay()), 20u);
   EXPECT_EQ(Run({"--server", both, "fault", "rpc", "list"}), 0);
   EXPECT_THAT(out_, HasSubstr(other.address() + "  crash  *       20ms   2      1"));
   EXPECT_EQ(Run({"--server", both, "fault", "rpc", "list", "-o", "json"}), 0);

@@ -15,6 +15,7 @@
 #include "clients/cli/functions/commands.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/struct_json.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 
 namespace lamppost::cli {
@@ -43,9 +44,8 @@ int RunFunctions(Context* context) {
 namespace {
 
 std::string Limits(const rpc::v1::FunctionInfo& function) {
-  return absl::StrCat(FormatDurationMs(static_cast<int64_t>(function.time_limit_ms())), ", ",
-                      function.concurrency_max(), "+", function.queue_max(),
-                      function.idempotent() ? ", idempotent" : "",
+  return absl::StrCat(FormatDurationMs(SignedMsOf(function.time_limit())), ", ", function.concurrency_max(),
+                      "+", function.queue_max(), function.idempotent() ? ", idempotent" : "",
                       function.cancellable() ? ", cancellable" : "");
 }
 
@@ -99,7 +99,7 @@ std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsRespo
     for (const rpc::v1::Fault& fault : answer.result.response.faults()) {
       table.Add({answer.server, FaultKindName(fault.kind()),
                  fault.method().empty() ? "*" : Printable(fault.method()),
-                 fault.delay_ms() == 0 ? "-" : FormatDurationMs(static_cast<int64_t>(fault.delay_ms())),
+                 MsOf(fault.delay()) == 0 ? "-" : FormatDurationMs(SignedMsOf(fault.delay())),
                  fault.times() == 0 ? "always" : absl::StrCat(fault.times()),
                  absl::StrCat(fault.probability() == 0 ? 1.0 : fault.probability())});
     }
@@ -242,7 +242,7 @@ int RunCalls(Context* context) {
     for (const rpc::v1::ListedCall& call : answer.result.response.calls()) {
       table.Add({answer.server, absl::FormatTime("%FT%TZ", TimeOf(call.received_at()), absl::UTCTimeZone()),
                  Printable(call.request_id()), Printable(call.method()), EnumWord(call.state()),
-                 absl::StrCat(call.attempts()), FormatDurationMs(static_cast<int64_t>(call.duration_ms())),
+                 absl::StrCat(call.attempts()), FormatDurationMs(SignedMsOf(call.duration())),
                  ShortMessage(OutcomeSummary(call))});
       absl::StrAppend(&ids, call.request_id(), "\n");
     }

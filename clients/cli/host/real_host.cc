@@ -79,7 +79,8 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                        .is_pair = status.has_pair(),
                        .cluster_id = status.cluster_id(),
                        .is_primary = status.pair().primary() == status.node_id(),
-                       .is_new = status.has_pair() && status.pair().epoch() == 0 && !status.filling(),
+                       .is_new = status.has_pair() && status.pair().epoch() == 0 &&
+                                 status.state() != kv::v1::NODE_STATE_FILLING,
                        .serves_alone = ServesAlone(status),
                        .has_deleted_files = status.files_deleted()};
   for (const kv::v1::PeerStatus& peer : status.peers()) {

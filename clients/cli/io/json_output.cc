@@ -58,6 +58,33 @@ absl::Status Describe(const Json::parse_error& error) {
   return Wrong(absl::StrCat("not valid JSON at byte ", error.byte, ": ", cause));
 }
 
+// Protobuf prints every 64-bit integer as a string, and jq considers each string greater than each number.
+// The signed integers are values of clients, and the fixed ones are random ids, so both stay strings.
+void UnquoteIntegers(const google::protobuf::Descriptor& type, nlohmann::json* object) {
+  using google::protobuf::FieldDescriptor;
+  if (type.file()->package() == "google.protobuf") return;  // These types have forms of their own.
+  for (int i = 0; i < type.field_count(); ++i) {
+    const FieldDescriptor& field = *type.field(i);
+    const auto member = object->find(std::string(field.name()));
+    if (member == object->end() || field.name() == "incarnation") continue;
+    const FieldDescriptor& kind = field.is_map() ? *field.message_type()->field(1) : field;
+    const auto unquote = [&kind](nlohmann::json& value) {
+      uint64_t number = 0;
+      if (kind.message_type() != nullptr) {
+        UnquoteIntegers(*kind.message_type(), &value);
+      } else if (kind.type() == FieldDescriptor::TYPE_UINT64 && value.is_string() &&
+                 absl::SimpleAtoi(value.get_ref<const std::string&>(), &number)) {
+        value = number;
+      }
+    };
+    if (field.is_repeated()) {
+      std::for_each(member->begin(), member->end(), unquote);
+    } else {
+      unquote(*member);
+    }
+  }
+}
+
 }  // namespace
 
 absl::StatusOr<Json> ParseJson(absl::string_view text) {
@@ -118,8 +145,11 @@ absl::StatusOr<Json> MessageJson(const google::protobuf::Message& message) {
   PrintDefaultValues(&options);
   std::string text;
   const auto status = google::protobuf::util::MessageToJsonString(message, &text, options);
-  const auto sorted = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
-  if (status.ok() && sorted.is_object()) return Json(sorted);
+  auto sorted = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  if (status.ok() && sorted.is_object()) {
+    UnquoteIntegers(*message.GetDescriptor(), &sorted);
+    return Json(sorted);
+  }
   return MakeError(
       absl::StatusCode::kInternal, reasons::kBadAnswer,
       absl::StrCat("cannot print the answer as JSON: ",
@@ -138,6 +168,10 @@ absl::Time TimeOf(const google::protobuf::Timestamp& time) {
 
 std::string TimeText(const google::protobuf::Timestamp& time) {
   return absl::FormatTime("%Y-%m-%dT%H:%M:%E*SZ", TimeOf(time), absl::UTCTimeZone());
+}
+
+std::string DurationText(uint64_t ms) {
+  return ms % 1000 == 0 ? absl::StrCat(ms / 1000, "s") : absl::StrFormat("%d.%03ds", ms / 1000, ms % 1000);
 }
 
 Json TimestampJson(const clock::v1::Timestamp& timestamp) {

@@ -1,7 +1,7 @@
 // Converts messages to the JSON in docs/reference/cli.md, and parses JSON input. Pure.
 //
-// Administrative commands print protobuf's JSON. The other commands print a shorter form. There, Lamport
-// times are numbers, because neither kind of clock reaches 2^53. Incarnations exceed 2^53 and are therefore
+// Administrative commands print protobuf's JSON, and the other commands a shorter form. In both, counts,
+// sizes and Lamport counters are numbers, because they stay below 2^53. Integers that can exceed it are
 // strings.
 #ifndef LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
 #define LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
@@ -30,9 +30,10 @@ std::string Line(const Json& json);
 // Returns JSON on one line, or on several with an indentation. Also escapes DEL and C1 control characters.
 std::string TerminalJson(const Json& json, int indent = -1);
 
-// Returns protobuf's JSON of the message, with the field names of the proto and with default values. Sorts
-// the members by name, because their order differs between versions of the library. INTERNAL (BAD_ANSWER) if
-// the message has no JSON form, for example because of a time after the year 9999.
+// Returns protobuf's JSON of the message, with the field names of the proto and with default values. Prints
+// each uint64 except an incarnation as a number, which protobuf's parsers accept, too. Sorts the members by
+// name, because their order differs between versions of the library. INTERNAL (BAD_ANSWER) if the message has
+// no JSON form, for example because of a time after the year 9999.
 absl::StatusOr<Json> MessageJson(const google::protobuf::Message& message);
 // Returns one of several answers: the members of `source`, followed by those of the response or by "error".
 Json AnswerJson(Json source, const absl::Status& status, const google::protobuf::Message& response);
@@ -40,6 +41,8 @@ Json AnswerJson(Json source, const absl::Status& status, const google::protobuf:
 // Returns a text such as "2027-01-31T12:00:00.5Z", which absl::ParseTime can parse with RFC3339_full.
 std::string TimeText(const google::protobuf::Timestamp& time);
 absl::Time TimeOf(const google::protobuf::Timestamp& time);
+// Returns a text such as "2s" or "0.030s", as protobuf's JSON has it for a Duration.
+std::string DurationText(uint64_t ms);
 Json TimestampJson(const clock::v1::Timestamp& timestamp);
 // Returns a set as an array of its members, and a map as an object, both in bytewise order. The value of a
 // field is a text, or {"data": base64}. For a collection without its elements, returns {"type", "size"}.

@@ -263,5 +263,26 @@ TEST(JsonLinesTest, ExplainsEncodingAndSyntaxErrors) {
   EXPECT_EQ(error("{\"key\":\"x\",}"), "not valid JSON at byte 12: unexpected '}'; expected string literal");
 }
 
+TEST(MessageJsonTest, GivesIntegersTheTypesOfTheShortForm) {
+  kv::v1::StatusResponse status;
+  status.mutable_clock()->set_counter(1'800'000'000'000'001);
+  status.mutable_clock()->set_incarnation(UINT64_MAX);
+  status.set_content_hash("12");
+  status.mutable_uptime()->set_nanos(30'000'000);
+  status.add_peers()->add_version_vector()->set_counter(7);
+  const Json json = MessageJson(status).value();
+  EXPECT_EQ(nlohmann::json(json["clock"]), nlohmann::json(TimestampJson(status.clock())));
+  EXPECT_EQ(json["keys"], 0);
+  EXPECT_EQ(json["incarnation"], "0");
+  EXPECT_EQ(json["content_hash"], "12");
+  EXPECT_EQ(json["uptime"], DurationText(30));
+  EXPECT_EQ(json["peers"][0]["version_vector"][0]["counter"], 7);
+  kv::v1::DetailedVersion version;
+  version.mutable_counter()->set_start(INT64_MAX);
+  (*version.mutable_value()->mutable_map()->mutable_fields())["size"].set_text("1");
+  EXPECT_EQ(MessageJson(version).value()["counter"]["start"], "9223372036854775807");
+  EXPECT_EQ(MessageJson(version).value()["value"]["map"]["fields"]["size"]["text"], "1");
+}
+
 }  // namespace
 }  // namespace lamppost::cli

@@ -37,7 +37,7 @@ std::optional<Timestamp> ParseVersionText(absl::string_view text) {
 std::optional<Timestamp> ParseVersionJson(absl::string_view text) {
   absl::StatusOr<Json> object = ParseJson(text);
   if (!object.ok()) return std::nullopt;
-  // Protobuf's JSON, which explain prints, has the counter as a string.
+  // Protobuf's JSON, which curl and grpcurl print, has the counter as a string.
   if (Json& counter = (*object)["counter"]; counter.is_number_unsigned()) counter = counter.dump();
   const auto member = [&object](const char* name) {
     return (*object)[name].is_string() ? (*object)[name].get<std::string>() : "";

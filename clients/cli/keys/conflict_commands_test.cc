@@ -83,10 +83,10 @@ TEST(ConflictFormatTest, DescribesWhyAWriteLost) {
 TEST(ConflictFormatTest, FormatsConflictsAsJson) {
   const json conflict = json::parse(FormatConflict(ExampleConflict(), OutputFormat::kJson, Colour::kOff));
   EXPECT_EQ(conflict["key"], "x");
-  EXPECT_EQ(conflict["loser"]["version"]["counter"], "25");
+  EXPECT_EQ(conflict["loser"]["version"]["counter"], 25);
   EXPECT_EQ(conflict["loser"]["value"]["text"], "from\nB");
   EXPECT_EQ(conflict["loser"]["deleted"], false);
-  EXPECT_EQ(conflict["loser"]["causal_context"][0]["counter"], "3");
+  EXPECT_EQ(conflict["loser"]["causal_context"][0]["counter"], 3);
   EXPECT_EQ(conflict["winner"]["deleted"], true);
   EXPECT_FALSE(conflict["winner"].contains("value"));
   EXPECT_EQ(conflict["decided_by"], "CONFLICT_RULE_COUNTER");

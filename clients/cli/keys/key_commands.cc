@@ -87,7 +87,7 @@ Json GetJson(const std::string& key, const client::Result<kv::v1::GetResponse>& 
   AddValue(response.value(), &object);
   object["version"] = response.has_version() ? TimestampJson(response.version()) : Json(nullptr);
   if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
-  object["clock"] = response.clock().counter();
+  object["clock"] = TimestampJson(response.clock());
   object["node"] = result.node;
   return object;
 }
@@ -337,7 +337,7 @@ Json WriteJson(Json written, const client::Result<Response>& result) {
       {"replayed", result.response.replayed()},
       {"replicas", result.response.replicas()},
       {"request_id", result.request_id},
-      {"clock", result.response.clock().counter()},
+      {"clock", TimestampJson(result.response.clock())},
       {"node", result.node}});
   return written;
 }
@@ -453,9 +453,12 @@ std::string FormatTtl(const std::string& key, const client::Result<kv::v1::GetRe
     seconds = absl::ToInt64Seconds(absl::Ceil(left, absl::Seconds(1)));
   }
   if (format != OutputFormat::kJson) return absl::StrCat(seconds, "\n");
-  Json object = {{"key", key}, {"found", response.found()}, {"ttl_seconds", seconds}};
-  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
-  object["clock"] = response.clock().counter();
+  Json object = {{"key", key}, {"found", response.found()}};
+  if (response.has_expires_at()) {
+    object["ttl"] = DurationText(seconds * 1000);
+    object["expires_at"] = TimeText(response.expires_at());
+  }
+  object["clock"] = TimestampJson(response.clock());
   object["node"] = result.node;
   return absl::StrCat(Line(object), "\n");
 }

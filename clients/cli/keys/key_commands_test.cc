@@ -38,7 +38,8 @@ TEST(KeyCommandFormatTest, FormatsPutResults) {
   EXPECT_EQ(FormatPut("x", result, OutputFormat::kRaw), "17@A.2\n");
   EXPECT_EQ(FormatPut("x", result, OutputFormat::kJson),
             R"({"key":"x","version":{"counter":17,"node_id":"A","incarnation":"8589934593"},)"
-            R"("replayed":false,"replicas":0,"request_id":"r1","clock":18,"node":"h:1"})"
+            R"("replayed":false,"replicas":0,"request_id":"r1",)"
+            R"("clock":{"counter":18,"node_id":"A","incarnation":"8589934593"},"node":"h:1"})"
             "\n");
   result.response.set_replayed(true);
   EXPECT_EQ(FormatPut("x", result, OutputFormat::kTable), "OK 17@A.2 (already written)\n");
@@ -63,7 +64,8 @@ TEST(KeyCommandFormatTest, FormatsDeleteResults) {
   EXPECT_EQ(FormatDelete("x", result, OutputFormat::kTable), "OK 17@A.2\n");
   EXPECT_EQ(FormatDelete("x", result, OutputFormat::kJson),
             R"({"key":"x","version":{"counter":17,"node_id":"A","incarnation":"8589934593"},)"
-            R"("replayed":false,"replicas":0,"request_id":"r1","clock":0,"node":"h:1","found":true})"
+            R"("replayed":false,"replicas":0,"request_id":"r1",)"
+            R"("clock":{"counter":0,"node_id":"","incarnation":"0"},"node":"h:1","found":true})"
             "\n");
 }
 
@@ -78,7 +80,8 @@ TEST(KeyCommandFormatTest, FormatsWriteResults) {
   EXPECT_EQ(FormatWrite(3, result, OutputFormat::kRaw), "17@A.2\n");
   EXPECT_EQ(FormatWrite(3, result, OutputFormat::kJson),
             R"({"operations":3,"version":{"counter":17,"node_id":"A","incarnation":"8589934593"},)"
-            R"("replayed":false,"replicas":2,"request_id":"r1","clock":18,"node":"h:1"})"
+            R"("replayed":false,"replicas":2,"request_id":"r1",)"
+            R"("clock":{"counter":18,"node_id":"A","incarnation":"8589934593"},"node":"h:1"})"
             "\n");
   result.response.set_replayed(true);
   EXPECT_EQ(FormatWrite(3, result, OutputFormat::kTable), "OK 17@A.2 (already written)\n");
@@ -90,7 +93,9 @@ TEST(KeyCommandFormatTest, FormatsGetResults) {
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kTable), "");
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kRaw), "");
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kJson),
-            "{\"key\":\"x\",\"found\":false,\"version\":null,\"clock\":0,\"node\":\"h:1\"}\n");
+            R"({"key":"x","found":false,"version":null,)"
+            R"("clock":{"counter":0,"node_id":"","incarnation":"0"},"node":"h:1"})"
+            "\n");
   result.response.set_found(true);
   Stamp(result.response.mutable_version(), 17);
   result.response.mutable_value()->set_text("10");
@@ -98,7 +103,8 @@ TEST(KeyCommandFormatTest, FormatsGetResults) {
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kRaw), "10");
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kJson),
             R"({"key":"x","found":true,"value":"10",)"
-            R"("version":{"counter":17,"node_id":"A","incarnation":"8589934593"},"clock":0,"node":"h:1"})"
+            R"("version":{"counter":17,"node_id":"A","incarnation":"8589934593"},)"
+            R"("clock":{"counter":0,"node_id":"","incarnation":"0"},"node":"h:1"})"
             "\n");
   result.response.mutable_value()->set_data(std::string("\0\xff", 2));
   EXPECT_EQ(FormatGet("x", result, OutputFormat::kRaw), std::string("\0\xff", 2));

@@ -38,7 +38,7 @@ std::vector<Address> DiskGuard::Ask(const std::vector<Address>& nodes) {
     const kv::v1::StatusResponse& status = answers[i].response;
     const kv::DiskSample disk = {status.disk().device(), status.disk().capacity_bytes(),
                                  status.disk().free_bytes()};
-    if (status.has_disk() && kv::SharesSpace(*before, disk, *after))
+    if (status.disk().capacity_bytes() > 0 && kv::SharesSpace(*before, disk, *after))
       needed_bytes_[status.node_id()] = status.disk().needed_bytes();
     for (const kv::v1::PeerStatus& peer : status.peers()) add(peer.address());
     // With TLS, a witness has other credentials.

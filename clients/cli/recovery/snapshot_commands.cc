@@ -90,15 +90,15 @@ Json FactsJson(const kv::SnapshotFacts& facts, const std::string& file) {
   const kv::SnapshotHeader& header = facts.header;
   Json version_vector = Json::array();
   for (const auto& [origin, counter] : header.state.version_vector) {
-    version_vector.push_back({{"node_id", origin.node_id},
-                              {"incarnation", absl::StrCat(origin.incarnation)},
-                              {"counter", counter}});
+    version_vector.push_back(
+        {{"origin", {{"node_id", origin.node_id}, {"incarnation", absl::StrCat(origin.incarnation)}}},
+         {"counter", counter}});
   }
   return {{"file", file},
           {"bytes", facts.bytes},
           {"cluster", header.cluster},
           {"node_id", header.node_id},
-          {"created", CreatedText(header)},
+          {"created_at", CreatedText(header)},
           {"keys", header.state.keys},
           {"tombstones", header.state.tombstones},
           {"content_hash", ToHex(header.state.hash.Total())},
@@ -145,7 +145,7 @@ struct SavedSnapshot {
 };
 
 struct SnapshotSource {
-  kv::v1::SnapshotCondition condition = kv::v1::SNAPSHOT_CONDITION_UNSPECIFIED;  // For the first node.
+  kv::v1::SnapshotCondition condition = kv::v1::SNAPSHOT_CONDITION_UP_TO_DATE;  // For the first node.
   std::vector<Address> peers = {};  // They follow those of --node.
 };
 

@@ -22,6 +22,7 @@
 #include "clients/cpp/retry.h"
 #include "services/clock/clock.h"
 #include "services/common/clock_proto.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
@@ -316,7 +317,7 @@ void ScenarioRunner::PrintResult(const std::string& text) {
 absl::Status ScenarioRunner::SetFault(ScenarioNode& from, kv::v1::LinkFault fault, const std::string& what) {
   if (stopped_) return Cancelled();
   PrintAction(what);
-  fault.set_for_ms(kFaultDurationMs);
+  *fault.mutable_duration() = DurationOfMs(kFaultDurationMs);
   const auto sender = static_cast<size_t>(&from - nodes_.data());
   faults_.emplace_back(sender, fault);
   const auto set = from.admin->SetLinkFault(fault, ShortCall());
@@ -663,7 +664,7 @@ absl::Status RunDelayScenario(ScenarioRunner* runner) {
   if (const auto old = Put(runner, a, key, "old", 3); !old.ok()) return old.status();
   kv::v1::LinkFault fault;
   fault.set_to(c.node_id);
-  fault.set_delay_ms(kDelayMs);
+  *fault.mutable_delay() = DurationOfMs(kDelayMs);
   absl::Status status = runner->SetFault(
       a, fault, absl::StrCat("delay from ", a.node_id, " to ", c.node_id, ": ", kDelayMs, " ms"));
   if (!status.ok()) return status;

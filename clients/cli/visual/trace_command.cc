@@ -20,6 +20,7 @@
 #include "clients/cli/visual/pair_events.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
@@ -256,7 +257,7 @@ std::string WhatOf(const TraceEvent& event) {
 
 // A refused message has no keys, because the receiver has not looked at them.
 bool IsQuiet(const TraceEvent& event) {
-  if (event.refusal() != kv::v1::SYNC_REFUSAL_UNSPECIFIED) return false;
+  if (event.has_refusal()) return false;
   return event.has_primary() ? IsQuietAtPair(event) : event.keys().empty();
 }
 
@@ -280,7 +281,7 @@ Event CommonPartOf(const std::string& node_id, const TraceEvent& traced) {
   event.keys.assign(traced.keys().begin(), traced.keys().end());
   event.entries = traced.entries();
   event.detail = traced.detail();
-  event.delay_ms = traced.delay_ms();
+  event.delay_ms = MsOf(traced.delay());
   if (event.kind == Event::Kind::kRequest || event.kind == Event::Kind::kResponse) {
     event.what = std::exchange(event.detail, "");
     event.message.counter = traced.sent_counter();

@@ -5,6 +5,7 @@
 
 #include "absl/time/clock.h"
 #include "clients/cli/testing/trace_recorder_fixture.h"
+#include "services/common/duration_proto.h"
 
 namespace lamppost::cli {
 namespace {
@@ -22,7 +23,7 @@ TEST_F(TraceRecorderTest, ConvertsAllFieldsOfAnEvent) {
   traced.add_keys("y");
   traced.set_entries(3);
   traced.set_detail("x = 1 and 2 more");
-  traced.set_delay_ms(5);
+  *traced.mutable_delay() = DurationOfMs(5);
   const Event event = Converted(traced);
   EXPECT_EQ(event.kind, Event::Kind::kReceive);
   EXPECT_EQ(event.node, "A");
@@ -165,7 +166,7 @@ TEST_F(TraceRecorderTest, PlacesLateFaultEventsRightAfterTheirSendEvent) {
   const auto held = a_.Send("C");
   const auto doubled = a_.Send("B");
   a_.ReportFault(kv::v1::TRACE_EVENT_KIND_DROP, lost);
-  a_.ReportFault(kv::v1::TRACE_EVENT_KIND_DELAY, held)->set_delay_ms(700);
+  *a_.ReportFault(kv::v1::TRACE_EVENT_KIND_DELAY, held)->mutable_delay() = DurationOfMs(700);
   recorder_.OnMessage(0, a_.Take());
   a_.Write("x");
   a_.ReportFault(kv::v1::TRACE_EVENT_KIND_DUPLICATE, doubled);

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "clients/cpp/request_id.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 
@@ -31,7 +32,7 @@ FakeFunctions::FakeFunctions(const std::string& kind) : store_id_(kind + "-" + M
 rpc::v1::Outcome FakeFunctions::Run(const std::string& method, const google::protobuf::Struct& params) {
   rpc::v1::Outcome outcome;
   ++runs_;
-  outcome.set_elapsed_ms(3);
+  *outcome.mutable_run_duration() = DurationOfMs(3);
   outcome.mutable_started()->set_counter(7);
   outcome.mutable_finished()->set_counter(8);
   if (method == "echo") {
@@ -249,7 +250,7 @@ grpc::Status FakeFunctionService::ListFunctions(grpc::ServerContext* context,
   (*(*properties)["b"].mutable_struct_value()->mutable_fields())["type"].set_string_value("integer");
   (*schema)["required"].mutable_list_value()->add_values()->set_string_value("a");
   add->set_idempotent(true);
-  add->set_time_limit_ms(30'000);
+  *add->mutable_time_limit() = DurationOfMs(30'000);
   add->set_concurrency_max(16);
   add->set_queue_max(256);
   add->set_source("built in");

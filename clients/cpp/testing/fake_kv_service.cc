@@ -233,6 +233,7 @@ grpc::Status FakeKvService::Status(grpc::ServerContext* context, const kv::v1::S
   response->set_node_id(node_id_);
   response->set_incarnation(kNodeIncarnation);
   response->set_state(kv::v1::NODE_STATE_SERVING);
+  response->set_shape(is_pair_ ? kv::v1::SHAPE_PAIR : kv::v1::SHAPE_CLUSTER);
   if (is_pair_) response->mutable_pair();
   response->set_keys(entries_.size());
   response->set_content_hash("00000000000000000000000000000000");

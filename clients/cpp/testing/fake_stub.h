@@ -138,8 +138,8 @@ class FakeStub final : public NodeStub {
   }
   AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
                     v1::StatusResponse* response) override {
-    response->set_is_witness(network_->witnesses.contains(port_));
-    if (network_->shape == Shape::kPair && !response->is_witness()) response->mutable_pair();
+    response->set_shape(network_->shape == Shape::kPair ? kv::v1::SHAPE_PAIR : kv::v1::SHAPE_CLUSTER);
+    if (network_->witnesses.contains(port_)) response->set_shape(kv::v1::SHAPE_WITNESS);
     if (!request.has_clock()) return {network_->shape == Shape::kUnknown ? kRefused : absl::OkStatus()};
     return network_->Attempt({port_, "Status", "", request.clock().counter(), timeout_ms});
   }

@@ -111,7 +111,7 @@ class Link:
         with self.using_grpc() as channel:
             response = channel.unary_unary(**_signature(method))(request, timeout=timeout_s)
         self._record_answer(response.clock.node_id)
-        if isinstance(response, status_pb2.StatusResponse) and response.is_witness:
+        if isinstance(response, status_pb2.StatusResponse) and response.shape == status_pb2.SHAPE_WITNESS:
             raise Witness(response.node_id)
         return response
 
@@ -165,7 +165,7 @@ class Link:
         try:
             status = self.call(KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s)
             self.has_witness = status.pair.HasField("witness")
-            self.is_pair = status.HasField("pair")
+            self.is_pair = status.shape == status_pb2.SHAPE_PAIR
         except Failure as failure:
             if failure.server_clock is None:  # A caller without the role read learns the id from the rejection.
                 raise

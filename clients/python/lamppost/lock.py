@@ -277,7 +277,7 @@ def acquire(
 
 
 def _check_exactness(status: status_pb2.StatusResponse, allow_inexact: bool) -> None:
-    if not status.HasField("pair"):
+    if status.shape != status_pb2.SHAPE_PAIR:
         problem = "each node of a cluster would grant it; use a pair (--pair)"
     elif allow_inexact:
         return

@@ -11,6 +11,7 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "services/common/address.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/log.h"
@@ -120,7 +121,7 @@ void FillPeer(const Replicator& replicator, const Peer& peer, uint64_t now_ms, v
     if (peer.last_refusal() == Refusal::kNotAtAddress)
       status->set_detail("the peer does not reach this node at its address");
   }
-  status->set_lag(LagOf(peer, replicator));
+  status->set_lag_counters(LagOf(peer, replicator));
   status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
   status->set_divergent_buckets(peer.link().repair().divergent_buckets());
@@ -132,8 +133,8 @@ void FillPeer(const Replicator& replicator, const Peer& peer, uint64_t now_ms, v
   status->set_content_hash(ToHex(peer.report().content_hash));
   status->set_recounting(peer.report().is_recounting);
   status->set_impaired(peer.report().service_level != ServiceLevel::kNormal);
-  status->set_clock_offset_ms(peer.clock_offset().ms());
-  status->set_last_answer_ms(now_ms - peer.last_heard_ms());
+  *status->mutable_clock_offset() = DurationOfMs(peer.clock_offset().ms());
+  *status->mutable_last_answer_age() = DurationOfMs(now_ms - peer.last_heard_ms());
 }
 
 void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
@@ -175,7 +176,6 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& repli
   response->set_cluster(facts.cluster);
   if (replicator.cluster_id().is_final) response->set_cluster_id(replicator.cluster_id().ToHex());
   response->set_version(facts.version);
-  response->set_is_witness(facts.is_witness);
   ToProto(replicator.version_vector(), response->mutable_version_vector());
   response->set_keys(replicator.data_state().keys);
   response->set_tombstones(replicator.data_state().tombstones);
@@ -188,14 +188,14 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& repli
     v1::PeerStatus* const status = response->add_peers();
     FillPeer(replicator, peers[i], now_ms, status);
     if (i >= lags.size()) continue;
-    if (lags[i].writes) status->set_lag_writes(*lags[i].writes);
-    status->set_lag_ms(lags[i].ms);
-    status->set_lead_ms(lags[i].lead_ms);
+    if (lags[i].writes) status->set_lag_keys(*lags[i].writes);
+    *status->mutable_lag() = DurationOfMs(lags[i].ms);
+    *status->mutable_lead() = DurationOfMs(lags[i].lead_ms);
   }
   response->set_converged(replicator.Converged());
   response->set_conflicts(replicator.ledger().conflicts());
   response->set_durability(facts.durability);
-  response->set_uptime_ms(now_ms - facts.started_ms);
+  *response->mutable_uptime() = DurationOfMs(now_ms - facts.started_ms);
   response->set_gc_watermark(replicator.data_state().gc_watermark.Max());
   for (const StabilityBlocker& blocker : replicator.members().StabilityBlockers()) {
     v1::StabilityBlocker* const message = response->add_blocked_by();
@@ -203,10 +203,8 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replicator& repli
     message->set_address(blocker.address);
     message->set_detail(blocker.detail);
   }
-  response->set_filling(replicator.IsFilling());
   response->set_clock_kind(replicator.options().clock == ClockKind::kHybrid ? v1::CLOCK_KIND_HYBRID
                                                                             : v1::CLOCK_KIND_LOGICAL);
-  response->set_removed(replicator.local_state().removed);
   response->set_ledger_entries(replicator.ledger().size());
   response->set_ledger_open(replicator.ledger().open());
   response->set_ledger_dropped(replicator.ledger().dropped());
@@ -428,7 +426,6 @@ absl::Status Node::Open() {
   if (absl::Status status = OpenReplicator(); !status.ok()) return status;
   facts_.version = kVersion;
   facts_.cluster = settings_.cluster;
-  facts_.is_witness = settings_.is_witness;
   facts_.durability =
       settings_.durability == Durability::kSync ? v1::DURABILITY_SYNC : v1::DURABILITY_INTERVAL;
   facts_.started_ms = MonotonicMs();
@@ -920,7 +917,7 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
   const std::optional<BackupState> state = ReadBackupState(settings_.backup_directory, absl::Now());
   if (!state) return;
   v1::BackupStatus* const backup = response->mutable_backup();
-  if (state->saved) backup->mutable_saved()->set_seconds(absl::ToUnixSeconds(*state->saved));
+  if (state->saved) backup->mutable_saved_at()->set_seconds(absl::ToUnixSeconds(*state->saved));
   backup->set_overdue(state->is_overdue);
   backup->set_failed(state->has_failed);
   backup->set_missing_bytes(
@@ -937,11 +934,11 @@ std::function<void(const Replicator&, v1::StatusResponse*)> Node::PrepareStatus(
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
           store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
           with_activity = request.with_activity()](const Replicator&, v1::StatusResponse* response) {
+    response->MergeFrom(of_disk);
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));
     for (const std::string& path : set_aside) response->add_set_aside(path);
-    response->MergeFrom(of_disk);
     if (response->has_backup())
       response->mutable_backup()->set_refused(!CheckNotOutdated(*replicator_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
@@ -960,13 +957,18 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
   FillStatus(facts_, MonotonicMs(), *replicator_, lags, response);
   response->set_state(ToProto(Health()));
   if (faults_) response->set_link_faults(faults_->count());
-  response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  if (!response->has_disk())
+    response->mutable_disk()->set_free_bytes(
+        driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  response->mutable_disk()->set_reserve_bytes(settings_.disk_reserve_bytes);
   if (settings_.clock == ClockKind::kHybrid) {
     const uint64_t counter = raw_node_->clock()->now();
-    response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
+    *response->mutable_clock_lead() = DurationOfMs((counter - std::min(counter, UnixUs())) / 1000);
   }
-  response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
   response->set_files_deleted(AreFilesDeleted());
+  response->set_shape(settings_.is_witness   ? v1::SHAPE_WITNESS
+                      : failover_ != nullptr ? v1::SHAPE_PAIR
+                                             : v1::SHAPE_CLUSTER);
   if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
   if (settings_.redis) FillRedis(*replicator_, response->mutable_redis());
   JudgeHealth(response);

@@ -55,7 +55,6 @@ struct NodeFacts {
   std::string cluster;
   v1::Durability durability = v1::DURABILITY_UNSPECIFIED;
   uint64_t started_ms = 0;
-  bool is_witness = false;
 };
 
 // Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of

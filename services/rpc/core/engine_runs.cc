@@ -27,7 +27,7 @@ FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, Fun
   error.reason = reason;
   error.message =
       reason == reasons::kTimeLimit
-          ? absl::StrCat("the run exceeded its time limit of ", spec.time_limit_ms, " ms (time_limit_ms)")
+          ? absl::StrCat("the run exceeded its time limit of ", spec.time_limit_ms, " ms (time_limit)")
           : "the run was cancelled because no caller was waiting for it";
   return error;
 }

@@ -33,9 +33,9 @@ absl::Status Invalid(absl::string_view message) {
 }
 
 template <typename T>
-absl::Status CheckRange(absl::string_view name, T value, T min, T max) {
+absl::Status CheckRange(absl::string_view name, T value, T min, T max, absl::string_view unit = "") {
   if (value >= min && value <= max) return absl::OkStatus();
-  return Invalid(absl::StrCat(name, " must be ", min, " to ", max, ", not ", value));
+  return Invalid(absl::StrCat(name, " must be ", min, unit, " to ", max, unit, ", not ", value, unit));
 }
 
 absl::Status CheckSpec(const FunctionSpec& spec) {
@@ -44,8 +44,8 @@ absl::Status CheckSpec(const FunctionSpec& spec) {
   if (spec.description.size() > kDescriptionBytesMax)
     return Invalid(absl::StrCat("description must be at most ", kDescriptionBytesMax, " bytes"));
   for (const absl::Status& status :
-       {CheckRange<uint64_t>("time_limit_ms", spec.time_limit_ms, 1, kTimeLimitMsMax),
-        CheckRange<uint64_t>("abandon_grace_ms", spec.abandon_grace_ms, 0, kAbandonGraceMsMax),
+       {CheckRange<uint64_t>("time_limit", spec.time_limit_ms, 1, kTimeLimitMsMax, "ms"),
+        CheckRange<uint64_t>("abandon_grace", spec.abandon_grace_ms, 0, kAbandonGraceMsMax, "ms"),
         CheckRange<size_t>("concurrency_max", spec.concurrency_max, 1, kConcurrencyMax),
         CheckRange<size_t>("queue_max", spec.queue_max, 0, kQueueMax),
         CheckRange<size_t>("result_bytes_max", spec.result_bytes_max, 1, kResultBytesMax)}) {

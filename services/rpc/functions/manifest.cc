@@ -22,6 +22,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
+#include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
@@ -80,6 +81,20 @@ class Reader {
       Refuse(absl::StrCat(name, ": must be a whole number, 0 or more"));
     } else {
       *value = static_cast<T>(number);
+    }
+    return true;
+  }
+
+  // Reads a text such as "1.5s", rounded up to whole units. Returns true if the member is present.
+  bool Duration(const char* name, absl::Duration unit, uint64_t* units) {
+    const std::optional<Json> given = Take(name);
+    if (!given) return false;
+    absl::Duration duration;
+    if (!given->is_string() || !absl::ParseDuration(given->get<std::string>(), &duration) ||
+        duration < absl::ZeroDuration() || duration > unit * kNumberMax) {
+      Refuse(absl::StrCat(name, ": must be a duration, such as \"30s\" or \"1h\""));
+    } else {
+      *units = static_cast<uint64_t>(absl::Ceil(duration, unit) / unit);
     }
     return true;
   }
@@ -178,8 +193,8 @@ void ReadSpec(Reader* reader, FunctionSpec* spec) {
   } else if (when_abandoned != "finish") {
     reader->Refuse("when_abandoned: must be \"finish\" or \"kill\"");
   }
-  reader->Number("abandon_grace_ms", &spec->abandon_grace_ms);
-  reader->Number("time_limit_ms", &spec->time_limit_ms);
+  reader->Duration("abandon_grace", absl::Milliseconds(1), &spec->abandon_grace_ms);
+  reader->Duration("time_limit", absl::Milliseconds(1), &spec->time_limit_ms);
   reader->Number("concurrency_max", &spec->concurrency_max);
   reader->Number("queue_max", &spec->queue_max);
   reader->Number("result_bytes_max", &spec->result_bytes_max);
@@ -192,9 +207,9 @@ void ReadLimits(Reader* reader, Manifest* manifest) {
   if (!reader->Number("memory_bytes_max", &limits.memory_bytes)) limits.memory_bytes = AllowedBytes() / 2;
   if (limits.memory_bytes < kMemoryBytesMin)
     reader->Refuse(absl::StrCat("memory_bytes_max: must be at least ", kMemoryBytesMin));
-  if (!reader->Number("cpu_limit_s", &limits.cpu_s)) return;
-  if (limits.cpu_s == 0) reader->Refuse("cpu_limit_s: must be at least 1");
-  if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("cpu_limit_s: is not available for workers");
+  if (!reader->Duration("cpu_limit", absl::Seconds(1), &limits.cpu_s)) return;
+  if (limits.cpu_s == 0) reader->Refuse("cpu_limit: must be at least 1s");
+  if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("cpu_limit: is not available for workers");
 }
 
 }  // namespace

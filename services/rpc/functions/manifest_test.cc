@@ -40,8 +40,8 @@ TEST(ManifestTest, UsesDefaultsForOmittedFields) {
 TEST(ManifestTest, ReadsSpecifiedFields) {
   const auto manifest = ParseManifest(R"({
     "name": "weather", "description": "Tomorrow.", "command": ["python3", "./w.py"], "mode": "worker",
-    "idempotent": true, "params": {"type": "object", "required": ["city"]}, "time_limit_ms": 1, "concurrency_max": 2,
-    "queue_max": 3, "when_abandoned": "kill", "abandon_grace_ms": 4, "result_bytes_max": 5,
+    "idempotent": true, "params": {"type": "object", "required": ["city"]}, "time_limit": "1ms", "concurrency_max": 2,
+    "queue_max": 3, "when_abandoned": "kill", "abandon_grace": "4ms", "result_bytes_max": 5,
     "memory_bytes_max": 100000000, "environment": {"TZ": "UTC", "PATH": "/opt"}})",
                                       "weather.json", "/functions");
   ASSERT_TRUE(manifest.ok()) << manifest.status();
@@ -79,8 +79,10 @@ TEST(ManifestTest, ReportsInvalidFields) {
   EXPECT_EQ(with(R"("name": "g")"), "name: must be the file's name without .json, \"f\"");
   EXPECT_EQ(with(R"("name": 1)"), "name: must be a string");
   EXPECT_EQ(with(R"("name": "f")"), "");
-  EXPECT_EQ(with(R"("time_limit_ms": "1s")"), "time_limit_ms: must be a whole number, 0 or more");
-  EXPECT_EQ(with(R"("time_limit_ms": 1.5)"), "time_limit_ms: must be a whole number, 0 or more");
+  EXPECT_EQ(with(R"("queue_max": "1")"), "queue_max: must be a whole number, 0 or more");
+  EXPECT_EQ(with(R"("queue_max": 1.5)"), "queue_max: must be a whole number, 0 or more");
+  for (const char* member : {R"("time_limit": 1000)", R"("time_limit": "-1s")", R"("time_limit": "inf")"})
+    EXPECT_THAT(with(member), HasSubstr("time_limit: must be a duration"));
   EXPECT_EQ(with(R"("queue_max": -1)"), "queue_max: must be a whole number, 0 or more");
   EXPECT_THAT(with(R"("params": {"const": 9007199254740993})"), HasSubstr("9007199254740993 is beyond"));
   EXPECT_EQ(with(R"("idempotent": 1)"), "idempotent: must be true or false");
@@ -89,7 +91,7 @@ TEST(ManifestTest, ReportsInvalidFields) {
   EXPECT_EQ(with(R"("mode": "worker", "result": "text")"), "result: must be \"json\" for a worker");
   EXPECT_EQ(with(R"("when_abandoned": "wait")"), "when_abandoned: must be \"finish\" or \"kill\"");
   EXPECT_EQ(with(R"("memory_bytes_max": 1)"), "memory_bytes_max: must be at least 8388608");
-  EXPECT_THAT(with(R"("mode": "worker", "cpu_limit_s": 1)"), HasSubstr("cpu_limit_s"));
+  EXPECT_THAT(with(R"("mode": "worker", "cpu_limit": "1s")"), HasSubstr("cpu_limit"));
   EXPECT_EQ(with(R"("environment": {"A B": "x"})"), "environment: \"A B\" is not a valid variable name");
   EXPECT_THAT(with(R"("environment": {"LAMPPOST_RUN": "x"})"), HasSubstr("are reserved"));
   EXPECT_EQ(with(R"("environment": {"A": 1})"), "environment: A: must be a string without NUL bytes");

@@ -140,7 +140,7 @@ FunctionError FailureOf(const ProgramEnd& end) {
   if (end.exceeded == ExceededLimit::kCpu) {
     return MakeFailure(reasons::kCpuLimit,
                        absl::StrCat("the program exceeded its processor time limit of ", end.limits.cpu_s,
-                                    " s; raise cpu_limit_s in the manifest"));
+                                    " s; raise cpu_limit in the manifest"));
   }
   if (WIFSIGNALED(end.wait_status)) {
     FunctionError error = MakeFailure(reasons::kSignal, DescribeSignal(WTERMSIG(end.wait_status)));

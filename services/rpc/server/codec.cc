@@ -6,6 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
@@ -156,7 +157,7 @@ void Write(const Function& function, const FunctionList::Load& load, v1::Functio
   message->set_description(AsStored(spec.description));
   if (function.params != nullptr) ToProto(function.params->text(), message->mutable_params());
   message->set_idempotent(spec.repeat == Repeat::kIdempotent);
-  message->set_time_limit_ms(spec.time_limit_ms);
+  *message->mutable_time_limit() = DurationOfMs(spec.time_limit_ms);
   message->set_concurrency_max(static_cast<uint32_t>(spec.concurrency_max));
   message->set_queue_max(static_cast<uint32_t>(spec.queue_max));
   message->set_cancellable(spec.when_abandoned == WhenAbandoned::kKill);
@@ -188,7 +189,7 @@ void ToProto(const Json& object, pb::Struct* message) {
 absl::Status ToProto(const Outcome& outcome, v1::Outcome* message) {
   lamppost::ToProto(outcome.started, message->mutable_started());
   lamppost::ToProto(outcome.finished, message->mutable_finished());
-  message->set_elapsed_ms(outcome.elapsed_ms);
+  *message->mutable_run_duration() = DurationOfMs(outcome.elapsed_ms);
   switch (outcome.kind) {
     case Outcome::Kind::kResult:
       return WriteResult(outcome.result, message);
@@ -240,7 +241,7 @@ void WriteCall(const LoggedCall& call, uint64_t now_unix_ms, v1::ListedCall* mes
   message->mutable_received_at()->set_seconds(static_cast<int64_t>(call.received_unix_ms / 1000));
   message->mutable_received_at()->set_nanos(static_cast<int32_t>(call.received_unix_ms % 1000 * 1'000'000));
   const uint64_t end_unix_ms = call.HasEnded() ? call.ended_unix_ms : now_unix_ms;
-  message->set_duration_ms(end_unix_ms - std::min(end_unix_ms, call.received_unix_ms));
+  *message->mutable_duration() = DurationOfMs(end_unix_ms - std::min(end_unix_ms, call.received_unix_ms));
   if (const auto params = ParseJson(call.params, kParamsBytesMax); params.ok())
     ToProto(*params, message->mutable_params());
   if (call.progress) ToProto(*call.progress, message->mutable_progress());

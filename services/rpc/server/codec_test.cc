@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/rpc/server/testing/fake_functions.h"
 #include "services/server/grpc/call_context.h"
@@ -119,7 +120,7 @@ TEST(CodecTest, EncodesAnOutcomeDeterministically) {
   EXPECT_EQ(first.started().counter(), 17u);
   EXPECT_EQ(first.started().node_id(), "A");
   EXPECT_EQ(first.finished().incarnation(), 6u);
-  EXPECT_EQ(first.elapsed_ms(), 12u);
+  EXPECT_EQ(MsOf(first.run_duration()), 12u);
 }
 
 TEST(CodecTest, KeepsAllFieldsOfAFunctionError) {

@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
@@ -44,7 +45,7 @@ void Add(const Fault& fault, CallFaults* call_faults) {
 
 absl::Status FaultTable::Add(Fault fault) {
   if (fault.delay_ms > kFaultDelayMsMax) {
-    return Invalid(absl::StrCat("delay_ms must be at most ", kFaultDelayMsMax));
+    return Invalid("the delay must be at most an hour");
   }
   if (!(fault.probability > 0 && fault.probability <= 1)) {  // False for NaN, too.
     return Invalid("probability must be above 0 and at most 1");
@@ -158,8 +159,9 @@ absl::StatusOr<Fault> FromProto(const v1::Fault& message) {
     default:
       return Invalid("the kind of the fault is missing or unknown");
   }
+  if (SignedMsOf(message.delay()) < 0) return Invalid("the delay must not be negative");
   fault.method = message.method();
-  fault.delay_ms = message.delay_ms();
+  fault.delay_ms = MsOf(message.delay());
   fault.times = message.times();
   if (message.probability() != 0) fault.probability = message.probability();
   return fault;
@@ -182,7 +184,7 @@ v1::FaultKind KindOf(FaultKind kind) {
 void ToProto(const Fault& fault, v1::Fault* message) {
   message->set_kind(KindOf(fault.kind));
   message->set_method(fault.method);
-  message->set_delay_ms(fault.delay_ms);
+  if (fault.delay_ms > 0) *message->mutable_delay() = DurationOfMs(fault.delay_ms);
   message->set_times(fault.times);
   message->set_probability(fault.probability);
 }

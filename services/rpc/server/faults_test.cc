@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/time/clock.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/rpc/server/testing/service_fixture.h"
 
@@ -26,7 +27,7 @@ class FaultServiceTest : public testing::ServiceFixture {
     request.mutable_fault()->set_kind(kind);
     request.mutable_fault()->set_method(method);
     request.mutable_fault()->set_times(times);
-    request.mutable_fault()->set_delay_ms(delay_ms);
+    *request.mutable_fault()->mutable_delay() = DurationOfMs(delay_ms);
     request.mutable_fault()->set_probability(probability);
     grpc::ClientContext context;
     v1::AddFaultResponse response;
@@ -45,7 +46,7 @@ TEST_F(FaultServiceTest, ListsAndClearsFaults) {
   ASSERT_EQ(list.faults_size(), 2);
   EXPECT_EQ(list.faults(0).kind(), v1::FAULT_KIND_DELAY);
   EXPECT_EQ(list.faults(0).method(), "echo");
-  EXPECT_EQ(list.faults(0).delay_ms(), 30u);
+  EXPECT_EQ(MsOf(list.faults(0).delay()), 30u);
   EXPECT_EQ(list.faults(0).probability(), 0.5);
   EXPECT_EQ(list.faults(1).times(), 2u);
   EXPECT_EQ(list.faults(1).probability(), 1);

@@ -5,6 +5,7 @@
 #include <thread>
 
 #include "clients/cpp/client.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "tests/integration/merging/fixture.h"
 #include "tests/integration/testing/ports.h"
@@ -98,8 +99,8 @@ TEST_F(Clocks, HybridTimestampIsTheTimeOfTheWrite) {
   EXPECT_LE(written, absl::Now() + absl::Milliseconds(1));
   EXPECT_EQ(Call("A", &Kv::Status).clock_kind(), kv::v1::CLOCK_KIND_HYBRID);
   const kv::v1::PeerStatus peer = cluster_->PeerOf("A", "B");
-  EXPECT_TRUE(peer.has_clock_offset_ms());
-  EXPECT_NEAR(peer.clock_offset_ms(), 0, 1) << "both nodes have the same wall clock";
+  EXPECT_TRUE(peer.has_clock_offset());
+  EXPECT_NEAR(SignedMsOf(peer.clock_offset()), 0, 1) << "both nodes have the same wall clock";
 }
 
 TEST_F(Clocks, CrashOfAQuietNodeHardlyMovesTheLogicalClock) {

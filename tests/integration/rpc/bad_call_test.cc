@@ -125,7 +125,7 @@ TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   functions_.AddShell("exits", "echo no table; echo sorry >&2; exit 7");
   functions_.AddShell("dies", "kill -9 $$");
   functions_.AddShell("silent", "cat >/dev/null");
-  functions_.AddShell("hangs", "sleep 100", R"("time_limit_ms":300,)");
+  functions_.AddShell("hangs", "sleep 100", R"("time_limit":"300ms",)");
   functions_.AddShell("reports",
                       R"(echo '{"error":{"reason":"OUT_OF_STOCK","message":"none left"}}'; exit 1)");
   functions_.AddShell("vanishes", "echo 1");
@@ -143,7 +143,7 @@ TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   EXPECT_EQ(TextOf(OutcomeOf("silent")), "error RESULT_NOT_JSON");
   const rpc::v1::Outcome hangs = OutcomeOf("hangs");
   EXPECT_EQ(TextOf(hangs), "error TIME_LIMIT");
-  EXPECT_THAT(hangs.error().message(), HasSubstr("time_limit_ms"));
+  EXPECT_THAT(hangs.error().message(), HasSubstr("time_limit"));
   const rpc::v1::Outcome reports = OutcomeOf("reports");
   EXPECT_EQ(TextOf(reports), "error OUT_OF_STOCK");
   EXPECT_EQ(reports.error().message(), "none left");

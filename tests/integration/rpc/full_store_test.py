@@ -56,7 +56,7 @@ class FullStoreTests:
         runs.touch()
         script = (f"echo $LAMPPOST_REQUEST_ID >>{runs}; until [ -e {gate} ]; do sleep 0.05; done; "
                   f"head -c {RESULT_BYTES} /dev/zero | tr -c x x")
-        manifest = {"command": ["sh", "-c", script], "result": "text", "concurrency_max": 1, "time_limit_ms": 600_000}
+        manifest = {"command": ["sh", "-c", script], "result": "text", "concurrency_max": 1, "time_limit": "600s"}
         (self.folder / "deploy.json").write_text(json.dumps(manifest))
         servers = self.start_servers()
         server = servers[0]

@@ -62,7 +62,7 @@ class Programs : public ::testing::Test {
                                             R"("},"queue_max":1000,"concurrency_max":16,"idempotent":true,)");
     functions_.AddShell("quick", "cat", common);
     const std::string killable =
-        common + R"("when_abandoned":"kill","abandon_grace_ms":0,"time_limit_ms":20000,)";
+        common + R"("when_abandoned":"kill","abandon_grace":"0s","time_limit":"20s",)";
     functions_.AddShell("slow", "sleep 30", killable);
     functions_.AddShell("family", "sleep 30 & setsid sleep 30 & (setsid sleep 30 &) ; sleep 30", killable);
     functions_.Write("worker.py", R"(import json, sys, time

@@ -219,8 +219,8 @@ class AttemptsTest(ServerTest):
         self.server.json("fault", "rpc", "delay", "300ms", "--times", "1")
         self.ask(encode("delayed", **ADD))
         call = self.listed("delayed", "done")
-        self.assertEqual(call["attempts"], "1")
-        self.assertGreater(int(call["duration_ms"]), 100)
+        self.assertEqual(call["attempts"], 1)
+        self.assertGreater(float(call["duration"][:-1]), 0.1)
 
     def test_an_attempt_that_its_client_gives_up_counts(self):
         self.server.json("fault", "rpc", "delay", "10m", "--times", "1")
@@ -231,15 +231,15 @@ class AttemptsTest(ServerTest):
         first = self.listed("retried", "aborted")
         self.ask(encode("retried", **ADD))
         call = self.listed("retried", "done")
-        self.assertEqual((call["attempts"], call["received_at"]), ("2", first["received_at"]))
-        self.assertGreaterEqual(int(call["duration_ms"]), int(first["duration_ms"]))
+        self.assertEqual((call["attempts"], call["received_at"]), (2, first["received_at"]))
+        self.assertGreaterEqual(float(call["duration"][:-1]), float(first["duration"][:-1]))
 
     def test_an_attempt_that_a_fault_rejects_counts(self):
         self.server.json("fault", "rpc", "fail-before", "--times", "1")
         self.assertEqual(self.ask(encode("rejected", **ADD))["error"]["code"], "UNAVAILABLE")
         self.assertEqual("FAULT_INJECTED", self.listed("rejected", "aborted")["abort_reason"])
         self.ask(encode("rejected", **ADD))
-        self.assertEqual(self.listed("rejected", "done")["attempts"], "2")
+        self.assertEqual(self.listed("rejected", "done")["attempts"], 2)
 
 
 class TlsTest(ServerTest):

@@ -105,7 +105,7 @@ TEST(Drain, FinishesRunningCallsAndRejectsNewOnes) {
   const std::string finish = NewTestPath("finish");
   FunctionsDirectory functions;
   functions.AddShell("wait", absl::StrCat("until [ -e ", finish, " ]; do sleep 0.01; done; cat"));
-  RpcServer server({"--functions-dir", functions.path(), "--drain-ms", "60000"});
+  RpcServer server({"--functions-dir", functions.path(), "--drain-timeout", "60s"});
   ASSERT_OK(server.Start());
   const std::string id = NewRequestId();
   const std::string http_id = NewRequestId();
@@ -173,7 +173,7 @@ TEST(Drain, StopsLongCallsWithAnUnknownOutcome) {
   functions.AddShell("long",
                      absl::StrCat("exec >", notes, "; trap 'echo cleaned up; exit' TERM; echo started\n",
                                   "while :; do sleep 0.01; done"));
-  RpcServer server({"--functions-dir", functions.path(), "--drain-ms", "300"});
+  RpcServer server({"--functions-dir", functions.path(), "--drain-timeout", "300ms"});
   ASSERT_OK(server.Start());
   const std::string id = NewRequestId();
   absl::StatusOr<rpc::v1::CallResponse> cut;

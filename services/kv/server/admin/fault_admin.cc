@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
@@ -30,8 +31,8 @@ absl::Status Invalid(absl::string_view message) {
 LinkFault FaultFromProto(const v1::LinkFault& message) {
   LinkFault fault;
   fault.cut = message.cut();
-  fault.delay_ms = message.delay_ms();
-  fault.jitter_ms = message.jitter_ms();
+  fault.delay_ms = MsOf(message.delay());
+  fault.jitter_ms = MsOf(message.jitter());
   fault.drop = message.drop();
   fault.duplicate = message.duplicate();
   fault.reorder = message.reorder();
@@ -44,24 +45,27 @@ void FillCounts(const FaultyOutbox::Counts& counts, v1::LinkFault* message) {
   message->set_duplicated(counts.duplicated);
 }
 
-uint64_t LeftMs(uint64_t until_ms, uint64_t now_ms) {
-  return until_ms == 0 ? 0 : std::max(until_ms, now_ms + 1) - now_ms;
+void FillTimeLeft(uint64_t until_ms, uint64_t now_ms, v1::LinkFault* message) {
+  if (until_ms > 0) *message->mutable_duration() = DurationOfMs(std::max(until_ms, now_ms + 1) - now_ms);
 }
 
 void FillFault(const FaultyOutbox::Listed& listed, uint64_t now_ms, v1::LinkFault* message) {
   message->set_to(listed.to);
   message->set_cut(listed.fault.cut);
-  message->set_delay_ms(listed.fault.delay_ms);
-  message->set_jitter_ms(listed.fault.jitter_ms);
+  if (listed.fault.delay_ms > 0) *message->mutable_delay() = DurationOfMs(listed.fault.delay_ms);
+  if (listed.fault.jitter_ms > 0) *message->mutable_jitter() = DurationOfMs(listed.fault.jitter_ms);
   message->set_drop(listed.fault.drop);
   message->set_duplicate(listed.fault.duplicate);
   message->set_reorder(listed.fault.reorder);
-  message->set_for_ms(LeftMs(listed.fault.until_ms, now_ms));
+  FillTimeLeft(listed.fault.until_ms, now_ms, message);
   FillCounts(listed.counts, message);
 }
 
 absl::Status CheckShape(const v1::LinkFault& message) {
-  if (message.for_ms() > kFaultDurationMaxMs) return Invalid("a fault can last at most a week");
+  if (std::min({SignedMsOf(message.delay()), SignedMsOf(message.jitter()), SignedMsOf(message.duration())}) <
+      0)
+    return Invalid("the delay, jitter and duration of a fault must not be negative");
+  if (MsOf(message.duration()) > kFaultDurationMaxMs) return Invalid("a fault can last at most a week");
   const LinkFault fault = FaultFromProto(message);
   if (!message.pause()) return CheckFault(fault);
   if (!fault.IsNone() || !message.to().empty())
@@ -98,9 +102,10 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
   auto pending = std::make_shared<PendingCall<SetCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending](RawNode* node) {
     const v1::LinkFault& requested = pending->call->request().fault();
-    const uint64_t until_ms = requested.for_ms() == 0 ? 0 : MonotonicMs() + requested.for_ms();
+    const uint64_t duration_ms = MsOf(requested.duration());
+    const uint64_t until_ms = duration_ms == 0 ? 0 : MonotonicMs() + duration_ms;
     const std::string ends =
-        until_ms == 0 ? "when it is cleared" : absl::StrCat("after ", requested.for_ms(), " ms");
+        until_ms == 0 ? "when it is cleared" : absl::StrCat("after ", duration_ms, " ms");
     if (requested.pause()) {
       Log(LogLevel::kWarn, "replication is paused by an injected fault", {{"ends", ends}});
       faults_->Pause(until_ms);
@@ -114,7 +119,7 @@ void FaultAdmin::Set(std::unique_ptr<SetCall> call) {
     Log(LogLevel::kWarn, "a link has an injected fault",
         {{"to", requested.to()},
          {"cut", requested.cut()},
-         {"delay_ms", requested.delay_ms()},
+         {"delay_ms", MsOf(requested.delay())},
          {"ends", ends}});
     faults_->Set(requested.to(), fault);
     SetCall::Answer(std::move(pending->call));
@@ -141,7 +146,7 @@ void FaultAdmin::List(std::unique_ptr<ListCall> call) {
     if (faults_->IsPaused()) {
       v1::LinkFault* const pause = response->add_faults();
       pause->set_pause(true);
-      pause->set_for_ms(LeftMs(faults_->paused_until_ms(), now_ms));
+      FillTimeLeft(faults_->paused_until_ms(), now_ms, pause);
       FillCounts(faults_->pause_counts(), pause);
     }
     for (const FaultyOutbox::Listed& listed : faults_->List())

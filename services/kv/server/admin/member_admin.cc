@@ -142,7 +142,7 @@ struct Probe {
 bool HasDataOfOthers(const v1::StatusResponse& status) {
   if (status.keys() == 0 && status.tombstones() == 0) return false;
   const auto is_of_other = [&](const auto& entry) { return entry.origin().node_id() != status.node_id(); };
-  return status.removed() ||
+  return status.state() == v1::NODE_STATE_REMOVED ||
          std::any_of(status.version_vector().begin(), status.version_vector().end(), is_of_other);
 }
 
@@ -186,8 +186,8 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
                                  probe->response.cluster_id(), HasDataOfOthers(probe->response),
-                                 probe->response.has_pair() ? Shape::kPair : Shape::kCluster,
-                                 probe->response.is_witness()});
+                                 probe->response.shape() == v1::SHAPE_PAIR ? Shape::kPair : Shape::kCluster,
+                                 probe->response.shape() == v1::SHAPE_WITNESS});
       });
 }
 
@@ -207,7 +207,7 @@ void FillMembers(const Replicator& replicator, uint64_t now_ms, uint64_t now_uni
     member->set_state(StateOf(replicator.members().RecordOf(peer.node_id())));
     if (!peer.has_answered()) continue;
     ToProto(now_unix_ms - std::min(now_unix_ms, now_ms - peer.last_answer_ms()),
-            member->mutable_last_answer());
+            member->mutable_last_answer_at());
   }
   for (const auto& [node_id, recorded] : replicator.members().records()) {
     if (recorded.record.state != MemberState::kRemoved || node_id == replicator.me().node_id) continue;

@@ -8,6 +8,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
@@ -123,7 +124,7 @@ void LogEvent(const v1::TraceEvent& event) {
   if (!event.keys().empty()) fields.emplace_back("keys", absl::StrJoin(event.keys(), ","));
   if (event.entries() != 0) fields.emplace_back("versions", event.entries());
   if (!event.refusal_detail().empty()) fields.emplace_back("refusal", event.refusal_detail());
-  if (event.delay_ms() != 0) fields.emplace_back("delay_ms", event.delay_ms());
+  if (event.has_delay()) fields.emplace_back("delay_ms", MsOf(event.delay()));
   if (event.write_counter() != 0) fields.emplace_back("write_clock", event.write_counter());
   if (!event.error().empty()) fields.emplace_back("reason", event.error());
   switch (event.kind()) {

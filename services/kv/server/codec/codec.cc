@@ -10,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/messages.h"
@@ -533,12 +534,12 @@ void ToProto(const TracePoint& point, v1::TraceEvent* event) {
   event->set_peer(point.peer);
   event->set_sent_counter(point.sent_counter);
   event->set_message(MessageToProto(point.carries));
-  event->set_refusal(static_cast<v1::SyncRefusal>(point.refusal));
+  if (point.refusal != Refusal::kNone) event->set_refusal(static_cast<v1::SyncRefusal>(point.refusal));
   if (point.refusal != Refusal::kNone) event->set_refusal_detail(ToString(point.refusal));
   for (const std::string& key : point.keys) event->add_keys(key);
   event->set_entries(point.entries);
   event->set_detail(point.detail);
-  event->set_delay_ms(point.delay_ms);
+  if (point.delay_ms > 0) *event->mutable_delay() = DurationOfMs(point.delay_ms);
   if (point.vector) ToProto(*point.vector, event->mutable_vector());
 }
 

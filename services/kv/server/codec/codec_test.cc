@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "lamppost/kv/v1/replication_service.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/server/codec/sync_codec.h"
@@ -235,14 +236,14 @@ TEST(TraceCodecTest, EncodesAllFieldsOfAnEvent) {
   EXPECT_EQ(event.keys(1), "y");
   EXPECT_EQ(event.entries(), 12u);
   EXPECT_EQ(event.detail(), "x = 10 and 11 more");
-  EXPECT_EQ(event.delay_ms(), 2000u);
+  EXPECT_EQ(MsOf(event.delay()), 2000u);
   ASSERT_NE(TraceFromProto(event.vector()), nullptr);
   EXPECT_EQ(*TraceFromProto(event.vector()), SomeVector());
   EXPECT_FALSE(event.has_at()) << "the caller sets the time";
 }
 
 TEST(TraceCodecTest, OmitsTheRefusalIfThereIsNone) {
-  EXPECT_EQ(Event(Point(TraceKind::kSend, Carries::kAnswer)).refusal(), v1::SYNC_REFUSAL_UNSPECIFIED);
+  EXPECT_FALSE(Event(Point(TraceKind::kSend, Carries::kAnswer)).has_refusal());
 }
 
 TEST(TraceCodecTest, MapsEveryEventAndMessageKind) {

@@ -93,13 +93,13 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
     if (std::ranges::count(caller.peer_ids, status.node_id()) > 0)
       return Unfit("is a member of this cluster, or has the --id of one; use a third lamppost-kv");
   }
-  if (!status.is_witness())
+  if (status.shape() != v1::SHAPE_WITNESS)
     return Unfit("runs without --as-witness, so it would serve clients; use a lamppost-kv with that option");
   if (!status.peers().empty())
     return Unfit("has the members of a cluster in its store; restart it with an empty data directory");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
     return Unfit("rejects writes, because its disk is full; free some space there");
-  if (status.write_refusal() != v1::WRITE_REFUSAL_UNSPECIFIED || !status.damage().empty())
+  if (status.has_write_refusal() || !status.damage().empty())
     return Unfit(
         "rejects writes or is damaged; once 'lamppost status' shows both nodes in sync, restart it with an "
         "empty data directory");

@@ -17,7 +17,7 @@ std::string UnfitAfter(const std::function<void(v1::StatusResponse*)>& change) {
   status.set_node_id("W");
   status.set_cluster("shop");
   status.set_incarnation(1);
-  status.set_is_witness(true);
+  status.set_shape(v1::SHAPE_WITNESS);
   change(&status);
   return std::string(CheckFitAsWitness(status, {"shop", "A", {"B"}}).message());
 }
@@ -28,7 +28,8 @@ TEST(WitnessLinkTest, AcceptsOnlyAThirdNodeThatRunsAsAWitness) {
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("A"); }), HasSubstr("this node itself"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("B"); }), HasSubstr("is a member"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->add_peers(); }), HasSubstr("has the members"));
-  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_is_witness(false); }), HasSubstr("--as-witness"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_shape(v1::SHAPE_CLUSTER); }),
+              HasSubstr("--as-witness"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_write_refusal(v1::WRITE_REFUSAL_DISK_FULL); }),
               HasSubstr("is full"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("damaged"));

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/kv/server/codec/codec.h"
 
@@ -39,13 +40,14 @@ bool HasHeartbeats(const v1::StatusResponse& status, const v1::PeerStatus& peer)
 
 v1::Health HealthOf(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
   const bool is_connected = peer.state() != v1::PEER_STATE_DOWN && peer.state() != v1::PEER_STATE_REFUSED;
-  const bool is_silent = peer.last_answer_ms() > kSilenceMsMax && !HasHeartbeats(status, peer);
-  if (!is_connected || !peer.has_last_answer_ms() || is_silent) return v1::HEALTH_UNREACHABLE;
+  const bool is_silent = MsOf(peer.last_answer_age()) > kSilenceMsMax && !HasHeartbeats(status, peer);
+  if (!is_connected || !peer.has_last_answer_age() || is_silent) return v1::HEALTH_UNREACHABLE;
   if (peer.divergent_buckets() > 0) return v1::HEALTH_DIVERGED;
   // A node without writes of its own hears of a peer's progress only at each heartbeat.
-  const uint64_t unreported_ms = std::min({peer.lag_ms(), peer.last_answer_ms(), kHeartbeatMs});
-  return std::max(peer.lag_ms() - unreported_ms, peer.lead_ms()) >= kInSyncLagMsMax ? v1::HEALTH_BEHIND
-                                                                                    : v1::HEALTH_IN_SYNC;
+  const uint64_t unreported_ms = std::min({MsOf(peer.lag()), MsOf(peer.last_answer_age()), kHeartbeatMs});
+  return std::max(MsOf(peer.lag()) - unreported_ms, MsOf(peer.lead())) >= kInSyncLagMsMax
+             ? v1::HEALTH_BEHIND
+             : v1::HEALTH_IN_SYNC;
 }
 
 std::string PeerName(const v1::PeerStatus& peer) {
@@ -77,19 +79,19 @@ void PushBounded(Item item, size_t size_max, std::deque<Item>* items) {
 }  // namespace
 
 void JudgeHealth(v1::StatusResponse* status) {
-  v1::Health worst = status->filling() ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
+  v1::Health worst = status->state() == v1::NODE_STATE_FILLING ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
   for (v1::PeerStatus& peer : *status->mutable_peers()) {
     peer.set_health(HealthOf(*status, peer));
     worst = std::max(worst, peer.health());
   }
   status->set_health(worst);
   constexpr uint64_t kCompactionBytes = 500'000'000;
-  status->set_disk_nearly_full(status->disk_free_bytes() <
-                               4 * status->disk_reserve_bytes() + kCompactionBytes);
+  v1::DiskStatus* const disk = status->mutable_disk();
+  disk->set_nearly_full(disk->free_bytes() < 4 * disk->reserve_bytes() + kCompactionBytes);
 }
 
 void ActivityLog::Observe(const v1::StatusResponse& status, uint64_t unix_ms) {
-  const uint64_t pause_ms = status.uptime_ms() - std::exchange(now_ms_, status.uptime_ms());
+  const uint64_t pause_ms = MsOf(status.uptime()) - std::exchange(now_ms_, MsOf(status.uptime()));
   unix_ms_ = unix_ms;
   if (pause_ms > kStallMs && state_ != v1::NODE_STATE_UNSPECIFIED) {
     Report(v1::SEVERITY_WARNING,
@@ -120,10 +122,10 @@ void ActivityLog::ObserveReach(const v1::PeerStatus& peer, PeerHistory* history)
       Report(v1::SEVERITY_INFO,
              absl::StrCat(PeerName(peer), " is back after ", RoughDuration(now_ms_ - history->answered_ms)));
     }
-    history->answered_ms = now_ms_ - std::min(now_ms_, peer.last_answer_ms());
+    history->answered_ms = now_ms_ - std::min(now_ms_, MsOf(peer.last_answer_age()));
     return;
   }
-  const uint64_t wait_ms = peer.has_last_answer_ms() ? kReconnectMs : kFirstAnswerWaitMs;
+  const uint64_t wait_ms = peer.has_last_answer_age() ? kReconnectMs : kFirstAnswerWaitMs;
   if (history->is_lost || now_ms_ < std::max(judges_from_ms_, history->answered_ms + wait_ms)) return;
   history->is_lost = true;
   history->was_away = true;
@@ -174,7 +176,7 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
     Keep(is_usual ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
          absl::StrCat("the node's state is ", EnumWord(state_)));
   if (status.write_refusal() != std::exchange(write_refusal_, status.write_refusal())) {
-    if (write_refusal_ == v1::WRITE_REFUSAL_UNSPECIFIED) {
+    if (!status.has_write_refusal()) {
       Keep(v1::SEVERITY_INFO, "the node accepts writes again");
     } else {
       Keep(v1::SEVERITY_WARNING, absl::StrCat("the node rejects writes: ", EnumReason(write_refusal_)));
@@ -182,10 +184,10 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
   }
   // The free space may waver around the limit, so it is compared only once for each sample.
   if (now_ms_ - sampled_ms_ < kSampleMs && !is_first) return;
-  if (status.disk_nearly_full() == std::exchange(is_disk_nearly_full_, status.disk_nearly_full())) return;
+  if (status.disk().nearly_full() == std::exchange(is_disk_nearly_full_, status.disk().nearly_full())) return;
   Report(is_disk_nearly_full_ ? v1::SEVERITY_WARNING : v1::SEVERITY_INFO,
          absl::StrCat(is_disk_nearly_full_ ? "the disk is nearly full: " : "the disk has room again: ",
-                      RoundedByteSize(status.disk_free_bytes()), " are free"));
+                      RoundedByteSize(status.disk().free_bytes()), " are free"));
 }
 
 void ActivityLog::ObservePair(const v1::PairStatus& pair) {
@@ -205,16 +207,16 @@ void ActivityLog::ObserveConflicts(uint64_t conflicts) {
 
 void ActivityLog::ObserveNumbers(const v1::StatusResponse& status) {
   for (const v1::PeerStatus& peer : status.peers())
-    longest_lag_ms_ = std::max(longest_lag_ms_, peer.lag_ms());
+    longest_lag_ms_ = std::max(longest_lag_ms_, MsOf(peer.lag()));
   if (now_ms_ - sampled_ms_ < kSampleMs) return;
   const RequestMeter::Summary requests = requests_->Take();
   v1::ActivitySample sample;
   ToProto(unix_ms_, sample.mutable_at());
-  sample.set_duration_ms(now_ms_ - std::exchange(sampled_ms_, now_ms_));
+  *sample.mutable_duration() = DurationOfMs(now_ms_ - std::exchange(sampled_ms_, now_ms_));
   sample.set_requests(requests.requests);
-  sample.set_median_us(requests.median_us);
-  sample.set_p99_us(requests.p99_us);
-  sample.set_lag_ms(std::exchange(longest_lag_ms_, 0));
+  *sample.mutable_median_latency() = DurationOfUs(requests.median_us);
+  *sample.mutable_p99_latency() = DurationOfUs(requests.p99_us);
+  *sample.mutable_lag() = DurationOfMs(std::exchange(longest_lag_ms_, 0));
   sample.set_conflicts(status.conflicts() - std::exchange(sampled_conflicts_, status.conflicts()));
   PushBounded(std::move(sample), kSamplesMax, &samples_);
 }

@@ -1,4 +1,5 @@
 #include "services/kv/server/monitoring/activity.h"
+#include "services/common/duration_proto.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -15,21 +16,22 @@ class ActivityTest : public ::testing::Test {
 
   ActivityTest() {
     status_.set_state(v1::NODE_STATE_SERVING);
-    status_.set_disk_free_bytes(uint64_t{10} << 30);
+    status_.mutable_disk()->set_free_bytes(uint64_t{10} << 30);
     peer_->set_node_id("B");
     peer_->set_state(v1::PEER_STATE_LIVE);
-    peer_->set_last_answer_ms(0);
+    *peer_->mutable_last_answer_age() = DurationOfMs(0);
     Pass(1000);
   }
 
   // Returns what is logged during this time.
   Lines Pass(uint64_t ms, uint64_t step_ms = 250) {
     for (uint64_t passed_ms = 0; passed_ms < ms; passed_ms += step_ms) {
-      status_.set_uptime_ms(status_.uptime_ms() + step_ms);
-      if (peer_->has_last_answer_ms())
-        peer_->set_last_answer_ms(answers_ ? 0 : peer_->last_answer_ms() + step_ms);
+      *status_.mutable_uptime() = DurationOfMs(MsOf(status_.uptime()) + step_ms);
+      if (peer_->has_last_answer_age())
+        *peer_->mutable_last_answer_age() =
+            DurationOfMs(answers_ ? 0 : MsOf(peer_->last_answer_age()) + step_ms);
       JudgeHealth(&status_);
-      log_.Observe(status_, status_.uptime_ms());
+      log_.Observe(status_, MsOf(status_.uptime()));
     }
     return std::exchange(lines_, {});
   }
@@ -47,14 +49,14 @@ class ActivityTest : public ::testing::Test {
 };
 
 TEST_F(ActivityTest, WritesOnTheirWayAreInSync) {
-  peer_->set_lag_writes(500);
-  peer_->set_lag_ms(999);
+  peer_->set_lag_keys(500);
+  *peer_->mutable_lag() = DurationOfMs(999);
   EXPECT_EQ(HealthNow(), v1::HEALTH_IN_SYNC);
-  peer_->set_lead_ms(1000);
+  *peer_->mutable_lead() = DurationOfMs(1000);
   EXPECT_EQ(HealthNow(), v1::HEALTH_BEHIND);
   peer_->set_divergent_buckets(1);
   EXPECT_EQ(HealthNow(), v1::HEALTH_DIVERGED);
-  peer_->set_last_answer_ms(2001);
+  *peer_->mutable_last_answer_age() = DurationOfMs(2001);
   EXPECT_EQ(HealthNow(), v1::HEALTH_UNREACHABLE);
 }
 
@@ -62,7 +64,7 @@ TEST_F(ActivityTest, ABusyPrimaryIsNotUnreachable) {
   status_.set_node_id("A");
   status_.mutable_pair()->set_primary("B");
   for (const char* id : {"A", "B"}) status_.mutable_pair()->add_in_sync(id);
-  peer_->set_last_answer_ms(20'000);
+  *peer_->mutable_last_answer_age() = DurationOfMs(20'000);
   EXPECT_EQ(HealthNow(), v1::HEALTH_IN_SYNC);
   status_.mutable_pair()->clear_primary();
   EXPECT_EQ(HealthNow(), v1::HEALTH_UNREACHABLE);
@@ -114,8 +116,8 @@ TEST_F(ActivityTest, KeepsTheLastFifteenMinutes) {
   ASSERT_EQ(activity.samples_size(), 180);
   const v1::ActivitySample& last = activity.samples(179);
   EXPECT_EQ(last.requests(), 1000u);
-  EXPECT_EQ(last.median_us(), 511u);
-  EXPECT_EQ(last.p99_us(), 1023u);
+  EXPECT_EQ(last.median_latency().nanos(), 511'000);
+  EXPECT_EQ(last.p99_latency().nanos(), 1'023'000);
   EXPECT_EQ(last.conflicts(), 3u);
   EXPECT_EQ(activity.samples(178).requests(), 0u);
 }

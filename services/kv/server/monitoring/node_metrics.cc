@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/node/raw_node.h"
@@ -67,7 +68,7 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   AddGauge(families, "lamppost_kv_recounting", "1 while the node counts a collection again after a merge.",
            status.recounting() ? 1 : 0);
   AddGauge(families, "lamppost_kv_clock_lead_seconds", "How far the hybrid clock is ahead of the wall clock.",
-           Seconds(status.clock_lead_ms()));
+           Seconds(MsOf(status.clock_lead())));
   AddGauge(families, "lamppost_kv_link_faults", "Links with injected faults.",
            static_cast<double>(status.link_faults()));
 }
@@ -95,32 +96,33 @@ void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
       replicator, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
       "Time since the last answer of the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
-        return peer.has_last_answer_ms() ? Number(Seconds(peer.last_answer_ms())) : Number();
+        return peer.has_last_answer_age() ? Number(Seconds(MsOf(peer.last_answer_age()))) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_entries",
       "Keys whose current version the peer lacks, up to 10,000; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
-        return peer.has_lag_writes() ? Number(static_cast<double>(peer.lag_writes())) : Number();
+        return peer.has_lag_keys() ? Number(static_cast<double>(peer.lag_keys())) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_counters",
       "Largest difference of counters between this node and the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
-        return peer.has_last_answer_ms() ? Number(static_cast<double>(peer.lag())) : Number();
+        return peer.has_last_answer_age() ? Number(static_cast<double>(peer.lag_counters())) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
       "How long the peer has lacked data that this node has.",
-      [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(peer.lag_ms())); }, families);
+      [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(MsOf(peer.lag()))); },
+      families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
       "How far the peer's wall clock is at least ahead of this node's; negative if it is behind.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
-        return Number(static_cast<double>(peer.clock_offset_ms()) / 1000);
+        return Number(static_cast<double>(SignedMsOf(peer.clock_offset())) / 1000);
       },
       families);
   AddOfPeers(

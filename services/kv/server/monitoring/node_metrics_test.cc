@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "services/common/duration_proto.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/driver/testing/driver_parts.h"
 #include "services/kv/server/monitoring/lag_watch.h"
@@ -29,11 +30,12 @@ class NodeFamiliesTest : public ::testing::Test {
   void SetUp() override {
     status()->set_node_id("A");
     status()->set_state(v1::NODE_STATE_SERVING);
-    AddPeer("B", "http://10.0.0.2:8001", v1::PEER_STATE_LIVE)->set_last_answer_ms(1500);
+    *AddPeer("B", "http://10.0.0.2:8001", v1::PEER_STATE_LIVE)->mutable_last_answer_age() =
+        DurationOfMs(1500);
     AddPeer("", "http://10.0.0.3:8002", v1::PEER_STATE_DOWN);
-    status()->mutable_peers(0)->set_lag_writes(7);
-    status()->mutable_peers(0)->set_lag_ms(2500);
-    status()->mutable_peers(1)->set_lag_ms(60'000);
+    status()->mutable_peers(0)->set_lag_keys(7);
+    *status()->mutable_peers(0)->mutable_lag() = DurationOfMs(2500);
+    *status()->mutable_peers(1)->mutable_lag() = DurationOfMs(60'000);
   }
 
   v1::StatusResponse* status() { return &replicator_.status; }
@@ -58,7 +60,7 @@ class NodeFamiliesTest : public ::testing::Test {
 };
 
 TEST_F(NodeFamiliesTest, ReportsPeerLagInEntriesCountersAndSeconds) {
-  status()->mutable_peers(0)->set_lag(99);
+  status()->mutable_peers(0)->set_lag_counters(99);
   const std::string text = Text();
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_entries{peer=\"B\"} 7\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_counters{peer=\"B\"} 99\n"));

@@ -10,6 +10,7 @@
 #include "absl/time/clock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
+#include "services/common/duration_proto.h"
 #include "services/common/enum_word.h"
 #include "services/common/grpc_status.h"
 
@@ -78,7 +79,7 @@ absl::Status RpcClient::AddFault(v1::FaultKind kind, double probability, uint64_
   v1::AddFaultRequest request;
   request.mutable_fault()->set_kind(kind);
   request.mutable_fault()->set_probability(probability);
-  request.mutable_fault()->set_delay_ms(delay_ms);
+  *request.mutable_fault()->mutable_delay() = DurationOfMs(delay_ms);
   request.mutable_fault()->set_times(times);
   return Invoke<v1::AddFaultResponse>(
              [&](auto* context, auto* response) { return faults_->AddFault(context, request, response); })

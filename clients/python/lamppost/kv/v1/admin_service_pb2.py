@@ -20,7 +20,7 @@ from lamppost.kv.v1 import trace_pb2 as lamppost_dot_kv_dot_v1_dot_trace__pb2
 from lamppost.kv.v1 import types_pb2 as lamppost_dot_kv_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"lamppost/kv/v1/admin_service.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1elamppost/kv/v1/conflicts.proto\x1a\x1blamppost/kv/v1/faults.proto\x1a\x1flamppost/kv/v1/kv_service.proto\x1a\x1alamppost/kv/v1/trace.proto\x1a\x1alamppost/kv/v1/types.proto\"\x9e\x01\n\x0fSnapshotRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x07session\x18\x02 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x34\n\tcondition\x18\x03 \x01(\x0e\x32!.lamppost.kv.v1.SnapshotCondition\"g\n\x10SnapshotResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05\x63hunk\x18\x02 \x01(\x0c\x12\x17\n\x0f\x65stimated_bytes\x18\x03 \x01(\x04\"A\n\x12ListMembersRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"k\n\x13ListMembersResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\'\n\x07members\x18\x02 \x03(\x0b\x32\x16.lamppost.kv.v1.Member\"\x95\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.lamppost.kv.v1.MemberState\x12\x0c\n\x04self\x18\x04 \x01(\x08\x12/\n\x0blast_answer\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"a\n\x10\x41\x64\x64MemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\"h\n\x11\x41\x64\x64MemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12&\n\x06member\x18\x02 \x01(\x0b\x32\x16.lamppost.kv.v1.Member\"b\n\x13RemoveMemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"C\n\x14RemoveMemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"^\n\x0fHandOverRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"?\n\x10HandOverResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xb1\x02\n\rRescueRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x05store\x18\x02 \x01(\x0b\x32\x19.lamppost.clock.v1.Origin\x12=\n\x0eversion_vector\x18\x03 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\x12\x30\n\x08versions\x18\x04 \x03(\x0b\x32\x1e.lamppost.kv.v1.RescuedVersion\x12\x0c\n\x04last\x18\x05 \x01(\x08\x12\n\n\x02id\x18\x06 \x01(\x06\x12\x0c\n\x04part\x18\x07 \x01(\x04\x12\x30\n\x08rewrites\x18\x08 \x03(\x0b\x32\x1e.lamppost.kv.v1.WriteOperation\".\n\x0eRescuedVersion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0f\n\x07version\x18\x02 \x01(\x0c\"M\n\x0eRescueResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0e\n\x06merged\x18\x02 \x01(\x08*\x96\x01\n\x11SnapshotCondition\x12\"\n\x1eSNAPSHOT_CONDITION_UNSPECIFIED\x10\x00\x12\x1e\n\x1aSNAPSHOT_CONDITION_SERVING\x10\x01\x12 \n\x1cSNAPSHOT_CONDITION_CONFIRMED\x10\x02\x12\x1b\n\x17SNAPSHOT_CONDITION_NONE\x10\x03*u\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11MEMBER_STATE_SEED\x10\x01\x12\x17\n\x13MEMBER_STATE_MEMBER\x10\x02\x12\x18\n\x14MEMBER_STATE_REMOVED\x10\x03\x32\x90\t\n\x0c\x41\x64minService\x12T\n\x08Snapshot\x12\x1f.lamppost.kv.v1.SnapshotRequest\x1a .lamppost.kv.v1.SnapshotResponse\"\x03\x90\x02\x01\x30\x01\x12[\n\x0bListMembers\x12\".lamppost.kv.v1.ListMembersRequest\x1a#.lamppost.kv.v1.ListMembersResponse\"\x03\x90\x02\x01\x12P\n\tAddMember\x12 .lamppost.kv.v1.AddMemberRequest\x1a!.lamppost.kv.v1.AddMemberResponse\x12Y\n\x0cRemoveMember\x12#.lamppost.kv.v1.RemoveMemberRequest\x1a$.lamppost.kv.v1.RemoveMemberResponse\x12M\n\x08HandOver\x12\x1f.lamppost.kv.v1.HandOverRequest\x1a .lamppost.kv.v1.HandOverResponse\x12G\n\x06Rescue\x12\x1d.lamppost.kv.v1.RescueRequest\x1a\x1e.lamppost.kv.v1.RescueResponse\x12\x61\n\rListConflicts\x12$.lamppost.kv.v1.ListConflictsRequest\x1a%.lamppost.kv.v1.ListConflictsResponse\"\x03\x90\x02\x01\x12O\n\x07\x45xplain\x12\x1e.lamppost.kv.v1.ExplainRequest\x1a\x1f.lamppost.kv.v1.ExplainResponse\"\x03\x90\x02\x01\x12\x62\n\x0fResolveConflict\x12&.lamppost.kv.v1.ResolveConflictRequest\x1a\'.lamppost.kv.v1.ResolveConflictResponse\x12Y\n\x0cSetLinkFault\x12#.lamppost.kv.v1.SetLinkFaultRequest\x1a$.lamppost.kv.v1.SetLinkFaultResponse\x12\x62\n\x0f\x43learLinkFaults\x12&.lamppost.kv.v1.ClearLinkFaultsRequest\x1a\'.lamppost.kv.v1.ClearLinkFaultsResponse\x12\x64\n\x0eListLinkFaults\x12%.lamppost.kv.v1.ListLinkFaultsRequest\x1a&.lamppost.kv.v1.ListLinkFaultsResponse\"\x03\x90\x02\x01\x12K\n\x05Trace\x12\x1c.lamppost.kv.v1.TraceRequest\x1a\x1d.lamppost.kv.v1.TraceResponse\"\x03\x90\x02\x01\x30\x01\x42:\n\x0elamppost.kv.v1B\x11\x41\x64minServiceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"lamppost/kv/v1/admin_service.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1elamppost/kv/v1/conflicts.proto\x1a\x1blamppost/kv/v1/faults.proto\x1a\x1flamppost/kv/v1/kv_service.proto\x1a\x1alamppost/kv/v1/trace.proto\x1a\x1alamppost/kv/v1/types.proto\"\x9e\x01\n\x0fSnapshotRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x07session\x18\x02 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x34\n\tcondition\x18\x03 \x01(\x0e\x32!.lamppost.kv.v1.SnapshotCondition\"g\n\x10SnapshotResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05\x63hunk\x18\x02 \x01(\x0c\x12\x17\n\x0f\x65stimated_bytes\x18\x03 \x01(\x04\"A\n\x12ListMembersRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"k\n\x13ListMembersResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\'\n\x07members\x18\x02 \x03(\x0b\x32\x16.lamppost.kv.v1.Member\"\x98\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.lamppost.kv.v1.MemberState\x12\x0c\n\x04self\x18\x04 \x01(\x08\x12\x32\n\x0elast_answer_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"a\n\x10\x41\x64\x64MemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\"h\n\x11\x41\x64\x64MemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12&\n\x06member\x18\x02 \x01(\x0b\x32\x16.lamppost.kv.v1.Member\"b\n\x13RemoveMemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"C\n\x14RemoveMemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"^\n\x0fHandOverRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"?\n\x10HandOverResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xb1\x02\n\rRescueRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x05store\x18\x02 \x01(\x0b\x32\x19.lamppost.clock.v1.Origin\x12=\n\x0eversion_vector\x18\x03 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\x12\x30\n\x08versions\x18\x04 \x03(\x0b\x32\x1e.lamppost.kv.v1.RescuedVersion\x12\x0c\n\x04last\x18\x05 \x01(\x08\x12\n\n\x02id\x18\x06 \x01(\x06\x12\x0c\n\x04part\x18\x07 \x01(\x04\x12\x30\n\x08rewrites\x18\x08 \x03(\x0b\x32\x1e.lamppost.kv.v1.WriteOperation\".\n\x0eRescuedVersion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0f\n\x07version\x18\x02 \x01(\x0c\"M\n\x0eRescueResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0e\n\x06merged\x18\x02 \x01(\x08*\xb9\x01\n\x11SnapshotCondition\x12\"\n\x1eSNAPSHOT_CONDITION_UNSPECIFIED\x10\x00\x12\x1e\n\x1aSNAPSHOT_CONDITION_SERVING\x10\x01\x12 \n\x1cSNAPSHOT_CONDITION_CONFIRMED\x10\x02\x12\x1b\n\x17SNAPSHOT_CONDITION_NONE\x10\x03\x12!\n\x1dSNAPSHOT_CONDITION_UP_TO_DATE\x10\x04*u\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11MEMBER_STATE_SEED\x10\x01\x12\x17\n\x13MEMBER_STATE_MEMBER\x10\x02\x12\x18\n\x14MEMBER_STATE_REMOVED\x10\x03\x32\x90\t\n\x0c\x41\x64minService\x12T\n\x08Snapshot\x12\x1f.lamppost.kv.v1.SnapshotRequest\x1a .lamppost.kv.v1.SnapshotResponse\"\x03\x90\x02\x01\x30\x01\x12[\n\x0bListMembers\x12\".lamppost.kv.v1.ListMembersRequest\x1a#.lamppost.kv.v1.ListMembersResponse\"\x03\x90\x02\x01\x12P\n\tAddMember\x12 .lamppost.kv.v1.AddMemberRequest\x1a!.lamppost.kv.v1.AddMemberResponse\x12Y\n\x0cRemoveMember\x12#.lamppost.kv.v1.RemoveMemberRequest\x1a$.lamppost.kv.v1.RemoveMemberResponse\x12M\n\x08HandOver\x12\x1f.lamppost.kv.v1.HandOverRequest\x1a .lamppost.kv.v1.HandOverResponse\x12G\n\x06Rescue\x12\x1d.lamppost.kv.v1.RescueRequest\x1a\x1e.lamppost.kv.v1.RescueResponse\x12\x61\n\rListConflicts\x12$.lamppost.kv.v1.ListConflictsRequest\x1a%.lamppost.kv.v1.ListConflictsResponse\"\x03\x90\x02\x01\x12O\n\x07\x45xplain\x12\x1e.lamppost.kv.v1.ExplainRequest\x1a\x1f.lamppost.kv.v1.ExplainResponse\"\x03\x90\x02\x01\x12\x62\n\x0fResolveConflict\x12&.lamppost.kv.v1.ResolveConflictRequest\x1a\'.lamppost.kv.v1.ResolveConflictResponse\x12Y\n\x0cSetLinkFault\x12#.lamppost.kv.v1.SetLinkFaultRequest\x1a$.lamppost.kv.v1.SetLinkFaultResponse\x12\x62\n\x0f\x43learLinkFaults\x12&.lamppost.kv.v1.ClearLinkFaultsRequest\x1a\'.lamppost.kv.v1.ClearLinkFaultsResponse\x12\x64\n\x0eListLinkFaults\x12%.lamppost.kv.v1.ListLinkFaultsRequest\x1a&.lamppost.kv.v1.ListLinkFaultsResponse\"\x03\x90\x02\x01\x12K\n\x05Trace\x12\x1c.lamppost.kv.v1.TraceRequest\x1a\x1d.lamppost.kv.v1.TraceResponse\"\x03\x90\x02\x01\x30\x01\x42:\n\x0elamppost.kv.v1B\x11\x41\x64minServiceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.admin_service_pb2', globals())
@@ -40,10 +40,10 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _ADMINSERVICE.methods_by_name['ListLinkFaults']._serialized_options = b'\220\002\001'
   _ADMINSERVICE.methods_by_name['Trace']._options = None
   _ADMINSERVICE.methods_by_name['Trace']._serialized_options = b'\220\002\001'
-  _SNAPSHOTCONDITION._serialized_start=1833
-  _SNAPSHOTCONDITION._serialized_end=1983
-  _MEMBERSTATE._serialized_start=1985
-  _MEMBERSTATE._serialized_end=2102
+  _SNAPSHOTCONDITION._serialized_start=1836
+  _SNAPSHOTCONDITION._serialized_end=2021
+  _MEMBERSTATE._serialized_start=2023
+  _MEMBERSTATE._serialized_end=2140
   _SNAPSHOTREQUEST._serialized_start=269
   _SNAPSHOTREQUEST._serialized_end=427
   _SNAPSHOTRESPONSE._serialized_start=429
@@ -53,25 +53,25 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _LISTMEMBERSRESPONSE._serialized_start=601
   _LISTMEMBERSRESPONSE._serialized_end=708
   _MEMBER._serialized_start=711
-  _MEMBER._serialized_end=860
-  _ADDMEMBERREQUEST._serialized_start=862
-  _ADDMEMBERREQUEST._serialized_end=959
-  _ADDMEMBERRESPONSE._serialized_start=961
-  _ADDMEMBERRESPONSE._serialized_end=1065
-  _REMOVEMEMBERREQUEST._serialized_start=1067
-  _REMOVEMEMBERREQUEST._serialized_end=1165
-  _REMOVEMEMBERRESPONSE._serialized_start=1167
-  _REMOVEMEMBERRESPONSE._serialized_end=1234
-  _HANDOVERREQUEST._serialized_start=1236
-  _HANDOVERREQUEST._serialized_end=1330
-  _HANDOVERRESPONSE._serialized_start=1332
-  _HANDOVERRESPONSE._serialized_end=1395
-  _RESCUEREQUEST._serialized_start=1398
-  _RESCUEREQUEST._serialized_end=1703
-  _RESCUEDVERSION._serialized_start=1705
-  _RESCUEDVERSION._serialized_end=1751
-  _RESCUERESPONSE._serialized_start=1753
-  _RESCUERESPONSE._serialized_end=1830
-  _ADMINSERVICE._serialized_start=2105
-  _ADMINSERVICE._serialized_end=3273
+  _MEMBER._serialized_end=863
+  _ADDMEMBERREQUEST._serialized_start=865
+  _ADDMEMBERREQUEST._serialized_end=962
+  _ADDMEMBERRESPONSE._serialized_start=964
+  _ADDMEMBERRESPONSE._serialized_end=1068
+  _REMOVEMEMBERREQUEST._serialized_start=1070
+  _REMOVEMEMBERREQUEST._serialized_end=1168
+  _REMOVEMEMBERRESPONSE._serialized_start=1170
+  _REMOVEMEMBERRESPONSE._serialized_end=1237
+  _HANDOVERREQUEST._serialized_start=1239
+  _HANDOVERREQUEST._serialized_end=1333
+  _HANDOVERRESPONSE._serialized_start=1335
+  _HANDOVERRESPONSE._serialized_end=1398
+  _RESCUEREQUEST._serialized_start=1401
+  _RESCUEREQUEST._serialized_end=1706
+  _RESCUEDVERSION._serialized_start=1708
+  _RESCUEDVERSION._serialized_end=1754
+  _RESCUERESPONSE._serialized_start=1756
+  _RESCUERESPONSE._serialized_end=1833
+  _ADMINSERVICE._serialized_start=2143
+  _ADMINSERVICE._serialized_end=3311
 # @@protoc_insertion_point(module_scope)

@@ -11,10 +11,11 @@ from google.protobuf import symbol_database as _symbol_database
 _sym_db = _symbol_database.Default()
 
 
+from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 from lamppost.clock.v1 import clock_pb2 as lamppost_dot_clock_dot_v1_dot_clock__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1blamppost/kv/v1/faults.proto\x12\x0elamppost.kv.v1\x1a\x1dlamppost/clock/v1/clock.proto\"\xd0\x01\n\tLinkFault\x12\n\n\x02to\x18\x01 \x01(\t\x12\x0b\n\x03\x63ut\x18\x02 \x01(\x08\x12\x10\n\x08\x64\x65lay_ms\x18\x03 \x01(\x04\x12\x11\n\tjitter_ms\x18\x04 \x01(\x04\x12\x0c\n\x04\x64rop\x18\x05 \x01(\x01\x12\x11\n\tduplicate\x18\x06 \x01(\x01\x12\x0f\n\x07reorder\x18\x07 \x01(\x01\x12\r\n\x05pause\x18\x08 \x01(\x08\x12\x0e\n\x06\x66or_ms\x18\t \x01(\x04\x12\x0f\n\x07\x64ropped\x18\n \x01(\x04\x12\x0f\n\x07\x64\x65layed\x18\x0b \x01(\x04\x12\x12\n\nduplicated\x18\x0c \x01(\x04\"l\n\x13SetLinkFaultRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x05\x66\x61ult\x18\x02 \x01(\x0b\x32\x19.lamppost.kv.v1.LinkFault\"C\n\x14SetLinkFaultResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"Q\n\x16\x43learLinkFaultsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\n\n\x02to\x18\x02 \x01(\t\"W\n\x17\x43learLinkFaultsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x63leared\x18\x02 \x01(\r\"D\n\x15ListLinkFaultsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"p\n\x16ListLinkFaultsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12)\n\x06\x66\x61ults\x18\x02 \x03(\x0b\x32\x19.lamppost.kv.v1.LinkFaultB4\n\x0elamppost.kv.v1B\x0b\x46\x61ultsProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1blamppost/kv/v1/faults.proto\x12\x0elamppost.kv.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1dlamppost/clock/v1/clock.proto\"\x9d\x02\n\tLinkFault\x12\n\n\x02to\x18\x01 \x01(\t\x12\x0b\n\x03\x63ut\x18\x02 \x01(\x08\x12(\n\x05\x64\x65lay\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12)\n\x06jitter\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0c\n\x04\x64rop\x18\x05 \x01(\x01\x12\x11\n\tduplicate\x18\x06 \x01(\x01\x12\x0f\n\x07reorder\x18\x07 \x01(\x01\x12\r\n\x05pause\x18\x08 \x01(\x08\x12+\n\x08\x64uration\x18\t \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0f\n\x07\x64ropped\x18\n \x01(\x04\x12\x0f\n\x07\x64\x65layed\x18\x0b \x01(\x04\x12\x12\n\nduplicated\x18\x0c \x01(\x04\"l\n\x13SetLinkFaultRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x05\x66\x61ult\x18\x02 \x01(\x0b\x32\x19.lamppost.kv.v1.LinkFault\"C\n\x14SetLinkFaultResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"Q\n\x16\x43learLinkFaultsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\n\n\x02to\x18\x02 \x01(\t\"W\n\x17\x43learLinkFaultsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x63leared\x18\x02 \x01(\r\"D\n\x15ListLinkFaultsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"p\n\x16ListLinkFaultsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12)\n\x06\x66\x61ults\x18\x02 \x03(\x0b\x32\x19.lamppost.kv.v1.LinkFaultB4\n\x0elamppost.kv.v1B\x0b\x46\x61ultsProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.faults_pb2', globals())
@@ -22,18 +23,18 @@ if _descriptor._USE_C_DESCRIPTORS == False:
 
   DESCRIPTOR._options = None
   DESCRIPTOR._serialized_options = b'\n\016lamppost.kv.v1B\013FaultsProtoP\001Z\023lamppost/kv/v1;kvv1'
-  _LINKFAULT._serialized_start=79
-  _LINKFAULT._serialized_end=287
-  _SETLINKFAULTREQUEST._serialized_start=289
-  _SETLINKFAULTREQUEST._serialized_end=397
-  _SETLINKFAULTRESPONSE._serialized_start=399
-  _SETLINKFAULTRESPONSE._serialized_end=466
-  _CLEARLINKFAULTSREQUEST._serialized_start=468
-  _CLEARLINKFAULTSREQUEST._serialized_end=549
-  _CLEARLINKFAULTSRESPONSE._serialized_start=551
-  _CLEARLINKFAULTSRESPONSE._serialized_end=638
-  _LISTLINKFAULTSREQUEST._serialized_start=640
-  _LISTLINKFAULTSREQUEST._serialized_end=708
-  _LISTLINKFAULTSRESPONSE._serialized_start=710
-  _LISTLINKFAULTSRESPONSE._serialized_end=822
+  _LINKFAULT._serialized_start=111
+  _LINKFAULT._serialized_end=396
+  _SETLINKFAULTREQUEST._serialized_start=398
+  _SETLINKFAULTREQUEST._serialized_end=506
+  _SETLINKFAULTRESPONSE._serialized_start=508
+  _SETLINKFAULTRESPONSE._serialized_end=575
+  _CLEARLINKFAULTSREQUEST._serialized_start=577
+  _CLEARLINKFAULTSREQUEST._serialized_end=658
+  _CLEARLINKFAULTSRESPONSE._serialized_start=660
+  _CLEARLINKFAULTSRESPONSE._serialized_end=747
+  _LISTLINKFAULTSREQUEST._serialized_start=749
+  _LISTLINKFAULTSREQUEST._serialized_end=817
+  _LISTLINKFAULTSRESPONSE._serialized_start=819
+  _LISTLINKFAULTSRESPONSE._serialized_end=931
 # @@protoc_insertion_point(module_scope)

@@ -11,12 +11,13 @@ from google.protobuf import symbol_database as _symbol_database
 _sym_db = _symbol_database.Default()
 
 
+from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 from lamppost.clock.v1 import clock_pb2 as lamppost_dot_clock_dot_v1_dot_clock__pb2
 from lamppost.kv.v1 import types_pb2 as lamppost_dot_kv_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1alamppost/kv/v1/trace.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1alamppost/kv/v1/types.proto\";\n\x0cTraceRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xcc\x01\n\rTraceResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\x06\x12.\n\nstarted_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x06\x65vents\x18\x05 \x03(\x0b\x32\x1a.lamppost.kv.v1.TraceEvent\x12\x10\n\x08left_out\x18\x06 \x01(\x04\"\xf4\x03\n\nTraceEvent\x12,\n\x04kind\x18\x01 \x01(\x0e\x32\x1e.lamppost.kv.v1.TraceEventKind\x12\x0f\n\x07\x63ounter\x18\x02 \x01(\x04\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04peer\x18\x04 \x01(\t\x12\x14\n\x0csent_counter\x18\x05 \x01(\x04\x12\x31\n\x07message\x18\x06 \x01(\x0e\x32 .lamppost.kv.v1.TraceMessageKind\x12,\n\x07refusal\x18\x07 \x01(\x0e\x32\x1b.lamppost.kv.v1.SyncRefusal\x12\x0c\n\x04keys\x18\x08 \x03(\t\x12\x0f\n\x07\x65ntries\x18\t \x01(\x04\x12\x0e\n\x06\x64\x65tail\x18\n \x01(\t\x12\x10\n\x08\x64\x65lay_ms\x18\x0b \x01(\x04\x12+\n\x06vector\x18\x0c \x03(\x0b\x32\x1b.lamppost.kv.v1.VectorEntry\x12\x18\n\x10previous_counter\x18\r \x01(\x04\x12\x16\n\x0erefusal_detail\x18\x0e \x01(\t\x12\r\n\x05\x65rror\x18\x0f \x01(\t\x12\x14\n\x07primary\x18\x10 \x01(\tH\x00\x88\x01\x01\x12\x15\n\rwrite_counter\x18\x11 \x01(\x04\x12\x12\n\nrequest_id\x18\x12 \x01(\tB\n\n\x08_primary\"?\n\x0bVectorEntry\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\x06\x12\x0e\n\x06\x65vents\x18\x03 \x01(\x04*\x97\x06\n\x0eTraceEventKind\x12 \n\x1cTRACE_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x19\n\x15TRACE_EVENT_KIND_SEND\x10\x01\x12\x1c\n\x18TRACE_EVENT_KIND_RECEIVE\x10\x02\x12\x1a\n\x16TRACE_EVENT_KIND_WRITE\x10\x03\x12\x1d\n\x19TRACE_EVENT_KIND_CONFLICT\x10\x04\x12\x19\n\x15TRACE_EVENT_KIND_DROP\x10\x05\x12\x1a\n\x16TRACE_EVENT_KIND_DELAY\x10\x06\x12\x1e\n\x1aTRACE_EVENT_KIND_DUPLICATE\x10\x07\x12\x1c\n\x18TRACE_EVENT_KIND_REQUEST\x10\x08\x12\x1d\n\x19TRACE_EVENT_KIND_RESPONSE\x10\t\x12\x1d\n\x19TRACE_EVENT_KIND_PROGRESS\x10\n\x12\x1b\n\x17TRACE_EVENT_KIND_FOLLOW\x10\x0b\x12\x1c\n\x18TRACE_EVENT_KIND_PASS_ON\x10\x0c\x12\"\n\x1eTRACE_EVENT_KIND_PEER_RESPONSE\x10\r\x12#\n\x1fTRACE_EVENT_KIND_PASS_UNCHANGED\x10\x0e\x12\x1c\n\x18TRACE_EVENT_KIND_REFUSAL\x10\x0f\x12\x19\n\x15TRACE_EVENT_KIND_WAIT\x10\x10\x12!\n\x1dTRACE_EVENT_KIND_CONFIRMATION\x10\x11\x12\x1a\n\x16TRACE_EVENT_KIND_CLAIM\x10\x12\x12\"\n\x1eTRACE_EVENT_KIND_CLAIM_GRANTED\x10\x13\x12\"\n\x1eTRACE_EVENT_KIND_CLAIM_REFUSED\x10\x14\x12%\n!TRACE_EVENT_KIND_CLAIM_UNANSWERED\x10\x15\x12\x19\n\x15TRACE_EVENT_KIND_PAIR\x10\x16\x12\x19\n\x15TRACE_EVENT_KIND_UNDO\x10\x17\x12\x1b\n\x17TRACE_EVENT_KIND_REPLAY\x10\x18*\x92\x02\n\x10TraceMessageKind\x12\"\n\x1eTRACE_MESSAGE_KIND_UNSPECIFIED\x10\x00\x12\x1f\n\x1bTRACE_MESSAGE_KIND_GREETING\x10\x01\x12 \n\x1cTRACE_MESSAGE_KIND_HEARTBEAT\x10\x02\x12\x1b\n\x17TRACE_MESSAGE_KIND_PUSH\x10\x03\x12\x1f\n\x1bTRACE_MESSAGE_KIND_CATCH_UP\x10\x04\x12\x1b\n\x17TRACE_MESSAGE_KIND_FULL\x10\x05\x12\x1d\n\x19TRACE_MESSAGE_KIND_REPAIR\x10\x06\x12\x1d\n\x19TRACE_MESSAGE_KIND_ANSWER\x10\x07\x42\x33\n\x0elamppost.kv.v1B\nTraceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1alamppost/kv/v1/trace.proto\x12\x0elamppost.kv.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1alamppost/kv/v1/types.proto\";\n\x0cTraceRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xcc\x01\n\rTraceResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x03 \x01(\x06\x12.\n\nstarted_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x06\x65vents\x18\x05 \x03(\x0b\x32\x1a.lamppost.kv.v1.TraceEvent\x12\x10\n\x08left_out\x18\x06 \x01(\x04\"\x9d\x04\n\nTraceEvent\x12,\n\x04kind\x18\x01 \x01(\x0e\x32\x1e.lamppost.kv.v1.TraceEventKind\x12\x0f\n\x07\x63ounter\x18\x02 \x01(\x04\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04peer\x18\x04 \x01(\t\x12\x14\n\x0csent_counter\x18\x05 \x01(\x04\x12\x31\n\x07message\x18\x06 \x01(\x0e\x32 .lamppost.kv.v1.TraceMessageKind\x12\x31\n\x07refusal\x18\x07 \x01(\x0e\x32\x1b.lamppost.kv.v1.SyncRefusalH\x00\x88\x01\x01\x12\x0c\n\x04keys\x18\x08 \x03(\t\x12\x0f\n\x07\x65ntries\x18\t \x01(\x04\x12\x0e\n\x06\x64\x65tail\x18\n \x01(\t\x12(\n\x05\x64\x65lay\x18\x0b \x01(\x0b\x32\x19.google.protobuf.Duration\x12+\n\x06vector\x18\x0c \x03(\x0b\x32\x1b.lamppost.kv.v1.VectorEntry\x12\x18\n\x10previous_counter\x18\r \x01(\x04\x12\x16\n\x0erefusal_detail\x18\x0e \x01(\t\x12\r\n\x05\x65rror\x18\x0f \x01(\t\x12\x14\n\x07primary\x18\x10 \x01(\tH\x01\x88\x01\x01\x12\x15\n\rwrite_counter\x18\x11 \x01(\x04\x12\x12\n\nrequest_id\x18\x12 \x01(\tB\n\n\x08_refusalB\n\n\x08_primary\"?\n\x0bVectorEntry\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x62oot_id\x18\x02 \x01(\x06\x12\x0e\n\x06\x65vents\x18\x03 \x01(\x04*\x97\x06\n\x0eTraceEventKind\x12 \n\x1cTRACE_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x19\n\x15TRACE_EVENT_KIND_SEND\x10\x01\x12\x1c\n\x18TRACE_EVENT_KIND_RECEIVE\x10\x02\x12\x1a\n\x16TRACE_EVENT_KIND_WRITE\x10\x03\x12\x1d\n\x19TRACE_EVENT_KIND_CONFLICT\x10\x04\x12\x19\n\x15TRACE_EVENT_KIND_DROP\x10\x05\x12\x1a\n\x16TRACE_EVENT_KIND_DELAY\x10\x06\x12\x1e\n\x1aTRACE_EVENT_KIND_DUPLICATE\x10\x07\x12\x1c\n\x18TRACE_EVENT_KIND_REQUEST\x10\x08\x12\x1d\n\x19TRACE_EVENT_KIND_RESPONSE\x10\t\x12\x1d\n\x19TRACE_EVENT_KIND_PROGRESS\x10\n\x12\x1b\n\x17TRACE_EVENT_KIND_FOLLOW\x10\x0b\x12\x1c\n\x18TRACE_EVENT_KIND_PASS_ON\x10\x0c\x12\"\n\x1eTRACE_EVENT_KIND_PEER_RESPONSE\x10\r\x12#\n\x1fTRACE_EVENT_KIND_PASS_UNCHANGED\x10\x0e\x12\x1c\n\x18TRACE_EVENT_KIND_REFUSAL\x10\x0f\x12\x19\n\x15TRACE_EVENT_KIND_WAIT\x10\x10\x12!\n\x1dTRACE_EVENT_KIND_CONFIRMATION\x10\x11\x12\x1a\n\x16TRACE_EVENT_KIND_CLAIM\x10\x12\x12\"\n\x1eTRACE_EVENT_KIND_CLAIM_GRANTED\x10\x13\x12\"\n\x1eTRACE_EVENT_KIND_CLAIM_REFUSED\x10\x14\x12%\n!TRACE_EVENT_KIND_CLAIM_UNANSWERED\x10\x15\x12\x19\n\x15TRACE_EVENT_KIND_PAIR\x10\x16\x12\x19\n\x15TRACE_EVENT_KIND_UNDO\x10\x17\x12\x1b\n\x17TRACE_EVENT_KIND_REPLAY\x10\x18*\x92\x02\n\x10TraceMessageKind\x12\"\n\x1eTRACE_MESSAGE_KIND_UNSPECIFIED\x10\x00\x12\x1f\n\x1bTRACE_MESSAGE_KIND_GREETING\x10\x01\x12 \n\x1cTRACE_MESSAGE_KIND_HEARTBEAT\x10\x02\x12\x1b\n\x17TRACE_MESSAGE_KIND_PUSH\x10\x03\x12\x1f\n\x1bTRACE_MESSAGE_KIND_CATCH_UP\x10\x04\x12\x1b\n\x17TRACE_MESSAGE_KIND_FULL\x10\x05\x12\x1d\n\x19TRACE_MESSAGE_KIND_REPAIR\x10\x06\x12\x1d\n\x19TRACE_MESSAGE_KIND_ANSWER\x10\x07\x42\x33\n\x0elamppost.kv.v1B\nTraceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.trace_pb2', globals())
@@ -24,16 +25,16 @@ if _descriptor._USE_C_DESCRIPTORS == False:
 
   DESCRIPTOR._options = None
   DESCRIPTOR._serialized_options = b'\n\016lamppost.kv.v1B\nTraceProtoP\001Z\023lamppost/kv/v1;kvv1'
-  _TRACEEVENTKIND._serialized_start=975
-  _TRACEEVENTKIND._serialized_end=1766
-  _TRACEMESSAGEKIND._serialized_start=1769
-  _TRACEMESSAGEKIND._serialized_end=2043
-  _TRACEREQUEST._serialized_start=138
-  _TRACEREQUEST._serialized_end=197
-  _TRACERESPONSE._serialized_start=200
-  _TRACERESPONSE._serialized_end=404
-  _TRACEEVENT._serialized_start=407
-  _TRACEEVENT._serialized_end=907
-  _VECTORENTRY._serialized_start=909
-  _VECTORENTRY._serialized_end=972
+  _TRACEEVENTKIND._serialized_start=1048
+  _TRACEEVENTKIND._serialized_end=1839
+  _TRACEMESSAGEKIND._serialized_start=1842
+  _TRACEMESSAGEKIND._serialized_end=2116
+  _TRACEREQUEST._serialized_start=170
+  _TRACEREQUEST._serialized_end=229
+  _TRACERESPONSE._serialized_start=232
+  _TRACERESPONSE._serialized_end=436
+  _TRACEEVENT._serialized_start=439
+  _TRACEEVENT._serialized_end=980
+  _VECTORENTRY._serialized_start=982
+  _VECTORENTRY._serialized_end=1045
 # @@protoc_insertion_point(module_scope)
