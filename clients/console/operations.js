@@ -100,7 +100,7 @@ const METRIC_ROWS = [
   },
   {
     title: 'Fsync latency, 99th percentile',
-    metric: 'lamppost_kv_fsync_seconds',
+    metric: 'lamppost_kv_fsync_duration_seconds',
     read: (readings, name) => readings.quantile(0.99, name),
     format: latency,
   },
@@ -108,11 +108,11 @@ const METRIC_ROWS = [
     title: 'Memory',
     metric: 'process_resident_memory_bytes',
     format: bytesOf,
-    alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_limit_bytes')],
+    alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_max_bytes')],
   },
   {
     title: 'Certificate ends',
-    metric: 'lamppost_tls_certificate_not_after_seconds',
+    metric: 'lamppost_tls_certificate_expiry_timestamp_seconds',
     format: (seconds) => (seconds === 0 ? 'no TLS' : new Date(seconds * 1000).toISOString().slice(0, 10)),
     alert: ['LamppostCertificateEnds', (seconds) => seconds > 0 && seconds - Date.now() / 1000 < 604_800],
   },

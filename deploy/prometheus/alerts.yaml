@@ -92,7 +92,7 @@ groups:
           summary: "Redis commands at {{ $labels.instance }} have failed at the limit of {{ $labels.option }}"
           runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostClientsRefused
-        expr: increase(lamppost_kv_redis_refused_total[10m]) > 0
+        expr: increase(lamppost_kv_redis_refused_connections_total[10m]) > 0
         labels:
           severity: warning
         annotations:
@@ -138,7 +138,7 @@ groups:
           summary: "{{ $labels.instance }} has a damaged store, whose writes may need lamppost rescue"
           runbook: docs/pair/troubleshooting.md#a-store-is-damaged
       - alert: LamppostBackupMissing
-        expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600 or lamppost_kv_last_backup_failed == 1
+        expr: time() - lamppost_kv_last_backup_timestamp_seconds > 25 * 3600 or lamppost_kv_last_backup_failed == 1
         for: 1h
         labels:
           severity: warning
@@ -161,7 +161,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
           runbook: docs/pair/troubleshooting.md#a-disk-is-full
       - alert: LamppostFsyncSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_fsync_seconds_bucket[5m]))) > 0.25
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_fsync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels:
           severity: warning
@@ -169,7 +169,7 @@ groups:
           summary: "the disk of {{ $labels.instance }} is slow: 1 % of its fsyncs take {{ $value | humanizeDuration }} or more"
           runbook: docs/pair/troubleshooting.md#a-node-is-slow
       - alert: LamppostMemoryNearLimit
-        expr: process_resident_memory_bytes{job=~"lamppost-.*"} / lamppost_memory_limit_bytes > 0.9
+        expr: process_resident_memory_bytes{job=~"lamppost-.*"} / lamppost_memory_max_bytes > 0.9
         for: 5m
         labels:
           severity: warning
@@ -177,7 +177,7 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
           runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostCertificateEnds
-        expr: lamppost_tls_certificate_not_after_seconds - time() < 604800 and lamppost_tls_certificate_not_after_seconds > 0
+        expr: (lamppost_tls_certificate_expiry_timestamp_seconds > 0) - time() < 604800
         for: 5m
         labels:
           severity: warning

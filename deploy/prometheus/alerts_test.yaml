@@ -205,7 +205,7 @@ tests:
   - name: LamppostClientsRefused fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_refused_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x10"}
+      - {series: 'lamppost_kv_redis_refused_connections_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x10"}
     alert_rule_test:
       - eval_time: 10m
         alertname: LamppostClientsRefused
@@ -217,7 +217,7 @@ tests:
   - name: LamppostClientsRefused stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_redis_refused_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x30"}
+      - {series: 'lamppost_kv_redis_refused_connections_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x30"}
     alert_rule_test:
       - {eval_time: 20m, alertname: LamppostClientsRefused, exp_alerts: []}
   - name: LamppostClocksDiffer fires
@@ -324,9 +324,9 @@ tests:
   - name: LamppostBackupMissing fires for a missed day and without any backup
     interval: 5m
     input_series:
-      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="a:1"}', values: "60x320"}
-      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="b:1"}', values: "0x320"}
-      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="c:1"}', values: "60x305 91800x15"}
+      - {series: 'lamppost_kv_last_backup_timestamp_seconds{job="lamppost-kv", instance="a:1"}', values: "60x320"}
+      - {series: 'lamppost_kv_last_backup_timestamp_seconds{job="lamppost-kv", instance="b:1"}', values: "0x320"}
+      - {series: 'lamppost_kv_last_backup_timestamp_seconds{job="lamppost-kv", instance="c:1"}', values: "60x305 91800x15"}
     alert_rule_test:
       - {eval_time: 25h20m, alertname: LamppostBackupMissing, exp_alerts: []}
       - eval_time: 26h10m
@@ -343,7 +343,7 @@ tests:
   - name: LamppostBackupMissing fires if a new backup has not left the host
     interval: 5m
     input_series:
-      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="a:1"}', values: "60x20"}
+      - {series: 'lamppost_kv_last_backup_timestamp_seconds{job="lamppost-kv", instance="a:1"}', values: "60x20"}
       - {series: 'lamppost_kv_last_backup_failed{job="lamppost-kv", instance="a:1"}', values: "1x20"}
     alert_rule_test:
       - eval_time: 1h10m
@@ -394,9 +394,9 @@ tests:
   - name: LamppostFsyncSlow fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0x30"}
-      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.5"}', values: "0+100x30"}
-      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_duration_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0x30"}
+      - {series: 'lamppost_kv_fsync_duration_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.5"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_duration_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
     alert_rule_test:
       - eval_time: 25m
         alertname: LamppostFsyncSlow
@@ -408,15 +408,15 @@ tests:
   - name: LamppostFsyncSlow stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0+100x30"}
-      - {series: 'lamppost_kv_fsync_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_duration_seconds_bucket{job="lamppost-kv", instance="a:1", le="0.25"}', values: "0+100x30"}
+      - {series: 'lamppost_kv_fsync_duration_seconds_bucket{job="lamppost-kv", instance="a:1", le="+Inf"}', values: "0+100x30"}
     alert_rule_test:
       - {eval_time: 25m, alertname: LamppostFsyncSlow, exp_alerts: []}
   - name: LamppostMemoryNearLimit fires
     interval: 1m
     input_series:
       - {series: 'process_resident_memory_bytes{job="lamppost-kv", instance="a:1"}', values: "950x10"}
-      - {series: 'lamppost_memory_limit_bytes{job="lamppost-kv", instance="a:1"}', values: "1000x10"}
+      - {series: 'lamppost_memory_max_bytes{job="lamppost-kv", instance="a:1"}', values: "1000x10"}
     alert_rule_test:
       - eval_time: 8m
         alertname: LamppostMemoryNearLimit
@@ -429,13 +429,13 @@ tests:
     interval: 1m
     input_series:
       - {series: 'process_resident_memory_bytes{job="lamppost-kv", instance="a:1"}', values: "850x10"}
-      - {series: 'lamppost_memory_limit_bytes{job="lamppost-kv", instance="a:1"}', values: "1000x10"}
+      - {series: 'lamppost_memory_max_bytes{job="lamppost-kv", instance="a:1"}', values: "1000x10"}
     alert_rule_test:
       - {eval_time: 8m, alertname: LamppostMemoryNearLimit, exp_alerts: []}
   - name: LamppostCertificateEnds fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_tls_certificate_not_after_seconds{job="lamppost-kv", instance="a:1"}', values: "604800x10"}
+      - {series: 'lamppost_tls_certificate_expiry_timestamp_seconds{job="lamppost-kv", instance="a:1"}', values: "604800x10"}
     alert_rule_test:
       - eval_time: 10m
         alertname: LamppostCertificateEnds
@@ -447,8 +447,8 @@ tests:
   - name: LamppostCertificateEnds stays quiet, without TLS too
     interval: 1m
     input_series:
-      - {series: 'lamppost_tls_certificate_not_after_seconds{job="lamppost-kv", instance="a:1"}', values: "691200x10"}
-      - {series: 'lamppost_tls_certificate_not_after_seconds{job="lamppost-kv", instance="b:1"}', values: "0x10"}
+      - {series: 'lamppost_tls_certificate_expiry_timestamp_seconds{job="lamppost-kv", instance="a:1"}', values: "691200x10"}
+      - {series: 'lamppost_tls_certificate_expiry_timestamp_seconds{job="lamppost-kv", instance="b:1"}', values: "0x10"}
     alert_rule_test:
       - {eval_time: 10m, alertname: LamppostCertificateEnds, exp_alerts: []}
   - name: LamppostErrorRate fires

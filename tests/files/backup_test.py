@@ -7,7 +7,7 @@ import unittest
 
 from tests.support.nodes import NEEDS_ATTENTION, Node, start, wait_for
 
-METRIC = "lamppost_kv_last_backup_seconds"
+METRIC = "lamppost_kv_last_backup_timestamp_seconds"
 
 
 class BackupTest(unittest.TestCase):

@@ -72,13 +72,14 @@ TEST_F(MetricsTest, CountsKnownTrafficExactly) {
   EXPECT_EQ(metrics[Requests("Get", "OK")], 3);
   EXPECT_EQ(metrics[Requests("Delete", "OK")], 1);
   EXPECT_EQ(metrics[Requests("Get", "INVALID_ARGUMENT")], 2);
-  EXPECT_EQ(metrics["lamppost_request_seconds_count{service=\"lamppost.kv.v1.KvService\",method=\"Get\"}"],
-            5);
+  EXPECT_EQ(
+      metrics["lamppost_request_duration_seconds_count{service=\"lamppost.kv.v1.KvService\",method=\"Get\"}"],
+      5);
   EXPECT_EQ(metrics["lamppost_requests_in_progress{service=\"lamppost.kv.v1.KvService\",method=\"Put\"}"], 0);
   EXPECT_EQ(metrics["lamppost_kv_keys"], 4);
   EXPECT_EQ(metrics["lamppost_kv_commit_writes_sum"], 6);
-  EXPECT_GE(metrics["lamppost_kv_commit_seconds_count"], 6);
-  EXPECT_GT(metrics["lamppost_kv_commit_seconds_sum"], 0);
+  EXPECT_GE(metrics["lamppost_kv_commit_duration_seconds_count"], 6);
+  EXPECT_GT(metrics["lamppost_kv_commit_duration_seconds_sum"], 0);
   EXPECT_EQ(metrics["lamppost_driver_up"], 1);
   EXPECT_EQ(metrics["lamppost_kv_state{state=\"serving\"}"], 1);
   EXPECT_EQ(metrics["lamppost_kv_queued_writes"], 0);
@@ -93,8 +94,7 @@ TEST_F(MetricsTest, ShowsTheLagOfADisconnectedPeerUntilItCatchesUp) {
   ASSERT_OK(Await("A", "lamppost_kv_peer_state{peer=\"B\",state=\"down\"}", 1));
   for (int i = 0; i < 7; ++i) ASSERT_OK(cluster_->client("A")->Put(absl::StrCat("k", i), "v").status());
   ASSERT_OK(cluster_->client("A")->Put("k0", "again").status());
-  EXPECT_OK(Await("A", "lamppost_kv_peer_lag_entries{peer=\"B\"}", 7))
-      << "the lag must count keys, not writes";
+  EXPECT_OK(Await("A", "lamppost_kv_peer_lag_keys{peer=\"B\"}", 7)) << "the lag must count keys, not writes";
   EXPECT_GE(Of("A")["lamppost_kv_peer_lag_counters{peer=\"B\"}"], 8);
   EXPECT_GT(Of("A")["lamppost_kv_stable_blocked_by{node=\"B\"}"], 0);
   ASSERT_OK(WaitFor("the lag to grow", absl::Seconds(30), [&] {
@@ -108,7 +108,7 @@ TEST_F(MetricsTest, ShowsTheLagOfADisconnectedPeerUntilItCatchesUp) {
   ASSERT_OK(Await("A", "lamppost_kv_peer_lag_seconds{peer=\"B\"}", 0));
   ASSERT_OK(Await("A", "lamppost_kv_stable_lag_seconds", 0));
   const Metrics metrics = Of("A");
-  EXPECT_EQ(metrics["lamppost_kv_peer_lag_entries{peer=\"B\"}"], 0);
+  EXPECT_EQ(metrics["lamppost_kv_peer_lag_keys{peer=\"B\"}"], 0);
   EXPECT_EQ(metrics["lamppost_kv_peer_state{peer=\"B\",state=\"live\"}"], 1);
   EXPECT_GT(metrics["lamppost_kv_catch_up_sent_bytes_total{peer=\"B\"}"], 0);
   EXPECT_EQ(Of("B")["lamppost_kv_keys"], 7);

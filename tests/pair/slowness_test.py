@@ -116,7 +116,8 @@ class ShortTest(SilenceTest):
     def test_the_log_and_the_metric_of_the_alert_show_a_slow_disk(self):
         def slow_fsyncs():
             metrics = node.metrics()
-            return metrics["lamppost_kv_fsync_seconds_count"] - metrics['lamppost_kv_fsync_seconds_bucket{le="0.25"}']
+            name = "lamppost_kv_fsync_duration_seconds"
+            return metrics[name + "_count"] - metrics[name + '_bucket{le="0.25"}']
 
         for durability in "sync", "interval":
             node, disk = self.start_with_disk("--durability", durability)

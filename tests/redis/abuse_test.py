@@ -56,7 +56,8 @@ class AbuseTest(ServerTest):
         self.assertEqual(self.node.call("GET", "mine"), b"2")
 
     def wait_for_closed(self, count):
-        wait_for("connections to be closed", lambda: self.node.metric("lamppost_kv_redis_closed_total") >= count)
+        wait_for("connections to be closed",
+                 lambda: self.node.metric("lamppost_kv_redis_closed_connections_total") >= count)
 
     def test_huge_lengths_are_rejected(self):
         for data, error in [(b"*3000000000\r\n", "Protocol error"), (b"*9223372036854775807\r\n", "Protocol error"),

@@ -82,7 +82,7 @@ class FullTest(TlsPairTest):
         self.assertEqual([node.call("SET", "k", JOB) for node in (primary, replica)], [FULL] * 2)
         self.assertEqual([info(operator)[name] for name in ("maxclients", "rejected_connections")],
                          [str(self.CLIENTS_MAX), "2"])
-        self.assertEqual(primary.metric("lamppost_kv_redis_refused_total"), 2)
+        self.assertEqual(primary.metric("lamppost_kv_redis_refused_connections_total"), 2)
         operator.call("LPUSH", "jobs", "mail")
         self.assertEqual(worker.read(), [b"jobs", b"mail"])
 

@@ -21,7 +21,7 @@ from tests.support.tls_pair import info, put_once, trusting_context
 from tests.support.wall_clock import WallClock
 
 DAY_S = 86400
-NOT_AFTER = "lamppost_tls_certificate_not_after_seconds"
+NOT_AFTER = "lamppost_tls_certificate_expiry_timestamp_seconds"
 # A busy machine must cause no fail-over.
 PATIENT = ("--failover-timeout", "20s")
 

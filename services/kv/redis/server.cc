@@ -132,10 +132,10 @@ MetricFamilies Server::Collect() const {
            static_cast<double>(statistics.buffer_bytes));
   AddCounter(&families, "lamppost_kv_redis_errors_total", "Error replies to Redis clients",
              static_cast<double>(statistics.errors));
-  AddCounter(&families, "lamppost_kv_redis_closed_total",
+  AddCounter(&families, "lamppost_kv_redis_closed_connections_total",
              "Redis connections that the node has closed, because they broke the protocol or a limit",
              static_cast<double>(statistics.closed));
-  AddCounter(&families, "lamppost_kv_redis_refused_total",
+  AddCounter(&families, "lamppost_kv_redis_refused_connections_total",
              "New Redis connections beyond the limit of clients", static_cast<double>(statistics.rejected));
   const Driver& driver = *port_->hub()->options.driver;
   const DriverMeter& meter = driver.meter();

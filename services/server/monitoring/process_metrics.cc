@@ -93,7 +93,7 @@ MetricFamilies ProcessMetrics::Collect() const {
       .MoveTo(&families);
   AddGauge(&families, "process_resident_memory_bytes", "Resident memory of the process.",
            static_cast<double>(ResidentBytes()));
-  AddGauge(&families, "lamppost_memory_limit_bytes",
+  AddGauge(&families, "lamppost_memory_max_bytes",
            "Memory limit (--memory-bytes-max), at which connections of clients are closed.",
            static_cast<double>(memory_bytes_max_));
   AddGauge(&families, "process_open_fds", "Open files and sockets.", OpenFiles());

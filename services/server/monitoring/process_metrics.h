@@ -39,7 +39,7 @@ class CertificateMetrics : public prometheus::Collectable {
 
   MetricFamilies Collect() const override {
     MetricFamilies families;
-    AddGauge(&families, "lamppost_tls_certificate_not_after_seconds",
+    AddGauge(&families, "lamppost_tls_certificate_expiry_timestamp_seconds",
              "Expiry of the server's certificate, in Unix time; 0 without TLS.",
              not_after_ ? static_cast<double>(absl::ToUnixSeconds(not_after_())) : 0);
     return families;

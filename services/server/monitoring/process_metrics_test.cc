@@ -36,7 +36,7 @@ TEST(ProcessMetricsTest, ReportsPlausibleValues) {
   }
   auto values = ValuesOf(metrics.Collect());
   EXPECT_EQ(values.size(), 9u);
-  EXPECT_EQ(values["lamppost_memory_limit_bytes"], 5'000'000);
+  EXPECT_EQ(values["lamppost_memory_max_bytes"], 5'000'000);
   EXPECT_GT(values["process_resident_memory_bytes"], 1'000'000);
   EXPECT_GE(values["process_cpu_seconds_total"], 0.03);
   EXPECT_LT(values["process_cpu_seconds_total"], 600);

@@ -131,7 +131,7 @@ std::shared_ptr<grpc::experimental::ServerInterceptorFactoryInterface> RequestMe
 MetricFamilies RequestMetrics::Collect() const {
   MetricFamilyBuilder total(MetricType::Counter, "lamppost_requests_total",
                             "Completed gRPC calls, by status code.");
-  MetricFamilyBuilder seconds(MetricType::Histogram, "lamppost_request_seconds",
+  MetricFamilyBuilder seconds(MetricType::Histogram, "lamppost_request_duration_seconds",
                               "Duration of unary gRPC calls, from their arrival to their status.");
   MetricFamilyBuilder in_progress(MetricType::Gauge, "lamppost_requests_in_progress",
                                   "Unary gRPC calls in progress.");

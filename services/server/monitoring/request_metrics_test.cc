@@ -105,9 +105,8 @@ TEST_F(RequestMetricsTest, CountsUnaryCallsByMethodAndCode) {
   EXPECT_THAT(text, HasSubstr(Total("Put", "OK") + "3\n"));
   EXPECT_THAT(text, HasSubstr(Total("Get", "NOT_FOUND") + "2\n"));
   EXPECT_THAT(text, HasSubstr(Total("Get", "OK") + "0\n"));
-  EXPECT_THAT(
-      text,
-      HasSubstr("lamppost_request_seconds_count{service=\"lamppost.kv.v1.KvService\",method=\"Put\"} 3\n"));
+  EXPECT_THAT(text, HasSubstr("lamppost_request_duration_seconds_count{service=\"lamppost.kv.v1.KvService\","
+                              "method=\"Put\"} 3\n"));
   EXPECT_THAT(
       text,
       HasSubstr("lamppost_requests_in_progress{service=\"lamppost.kv.v1.KvService\",method=\"Put\"} 0\n"));
@@ -126,8 +125,9 @@ TEST_F(RequestMetricsTest, CountsStreamsWithoutRecordingTheirLatency) {
   }
   AwaitText(open + "0\n");
   EXPECT_THAT(Text(), HasSubstr(Total("Watch", "CANCELLED") + "1\n"));
-  EXPECT_THAT(Text(), Not(HasSubstr("lamppost_request_seconds_count{service=\"lamppost.kv.v1.KvService\","
-                                    "method=\"Watch\"}")));
+  EXPECT_THAT(Text(),
+              Not(HasSubstr("lamppost_request_duration_seconds_count{service=\"lamppost.kv.v1.KvService\","
+                            "method=\"Watch\"}")));
 }
 
 TEST_F(RequestMetricsTest, CountsAllUnknownMethodsAsOther) {

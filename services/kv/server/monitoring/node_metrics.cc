@@ -93,14 +93,14 @@ void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
       "1 while the node cleans up without waiting for the absent peer.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(peer.given_up() ? 1 : 0); }, families);
   AddOfPeers(
-      replicator, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_last_answer_age_seconds",
       "Time since the last answer of the peer; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_last_answer_age() ? Number(Seconds(MsOf(peer.last_answer_age()))) : Number();
       },
       families);
   AddOfPeers(
-      replicator, MetricType::Gauge, "lamppost_kv_peer_lag_entries",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_lag_keys",
       "Keys whose current version the peer lacks, up to 10,000; missing if it has never answered.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_lag_keys() ? Number(static_cast<double>(peer.lag_keys())) : Number();
@@ -126,13 +126,13 @@ void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
       },
       families);
   AddOfPeers(
-      replicator, MetricType::Gauge, "lamppost_kv_peer_window_used_bytes",
+      replicator, MetricType::Gauge, "lamppost_kv_peer_window_bytes",
       "Data sent to the peer and not acknowledged yet.",
       [](const v1::PeerStatus&, const PeerFacts& facts) {
         return Number(static_cast<double>(facts.window_used_bytes));
       },
       families);
-  AddGauge(families, "lamppost_kv_peer_window_bytes", "Limit of unacknowledged data.",
+  AddGauge(families, "lamppost_kv_peer_window_max_bytes", "Limit of unacknowledged data.",
            static_cast<double>(replicator.window_bytes));
 }
 
@@ -300,11 +300,11 @@ void AddReplica(const ReplicatorFacts& replicator, MetricFamilies* families) {
 }
 
 void AddCommits(const ServerFacts& server, MetricFamilies* families) {
-  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_seconds",
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_duration_seconds",
                       "Duration of commits, without the fsync.")
       .Add(server.commit_seconds)
       .MoveTo(families);
-  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_fsync_seconds",
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_fsync_duration_seconds",
                       "Duration of the fsyncs of the log. One fsync can cover several commits.")
       .Add(server.fsync_seconds)
       .MoveTo(families);

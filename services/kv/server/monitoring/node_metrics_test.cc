@@ -62,16 +62,16 @@ class NodeFamiliesTest : public ::testing::Test {
 TEST_F(NodeFamiliesTest, ReportsPeerLagInEntriesCountersAndSeconds) {
   status()->mutable_peers(0)->set_lag_counters(99);
   const std::string text = Text();
-  EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_entries{peer=\"B\"} 7\n"));
+  EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_keys{peer=\"B\"} 7\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_counters{peer=\"B\"} 99\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_seconds{peer=\"B\"} 2.5\n"));
-  EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_last_answer_seconds{peer=\"B\"} 1.5\n"));
+  EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_last_answer_age_seconds{peer=\"B\"} 1.5\n"));
 }
 
 TEST_F(NodeFamiliesTest, ReportsOnlyTheLagTimeOfAPeerThatNeverAnswered) {
   const std::string text = Text();
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_lag_seconds{peer=\"http://10.0.0.3:8002\"} 60\n"));
-  for (const char* name : {"peer_lag_entries", "peer_lag_counters", "peer_last_answer_seconds"}) {
+  for (const char* name : {"peer_lag_keys", "peer_lag_counters", "peer_last_answer_age_seconds"}) {
     EXPECT_THAT(text, Not(HasSubstr(std::string("lamppost_kv_") + name + "{peer=\"http://10.0.0.3:8002\"}")));
   }
 }
@@ -197,7 +197,7 @@ TEST_F(NodeMetricsTest, CountsWritesAndCommits) {
   EXPECT_THAT(text, HasSubstr("lamppost_kv_queued_writes 0\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_queued_writes_max 20000\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_watches 5\n"));
-  EXPECT_THAT(text, Not(HasSubstr("lamppost_kv_commit_seconds_count 0\n")));
+  EXPECT_THAT(text, Not(HasSubstr("lamppost_kv_commit_duration_seconds_count 0\n")));
   EXPECT_THAT(text, Not(HasSubstr("lamppost_kv_committed_bytes_total 0\n")));
 }
 
