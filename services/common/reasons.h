@@ -7,7 +7,7 @@
 
 namespace lamppost::reasons {
 
-// Servers return these reasons. proto/lamppost/errors/v1/errors.proto explains each of them, and
+// Servers return these reasons. proto/lamppost/error/v1/errors.proto explains each of them, and
 // tests/lint/reasons.sh checks that.
 inline constexpr char kAddressInvalid[] = "ADDRESS_INVALID";
 inline constexpr char kAnswersUnread[] = "ANSWERS_UNREAD";

@@ -1,4 +1,4 @@
-"""Classifies a failed attempt. proto/lamppost/errors/v1/errors.proto lists the reasons."""
+"""Classifies a failed attempt. proto/lamppost/error/v1/errors.proto lists the reasons."""
 
 import contextlib
 from typing import Optional

@@ -36,7 +36,7 @@ struct FunctionSpec {
   size_t result_bytes_max = size_t{1} << 20;
 };
 
-// The failure of a function. proto/lamppost/errors/v1 lists the reasons.
+// The failure of a function. proto/lamppost/error/v1 lists the reasons.
 struct FunctionError {
   std::string reason;
   std::string message;
