@@ -8,9 +8,10 @@ if ! diff <(echo "$of_servers") <(echo "$explained"); then
 fi
 
 # The handlers of calls, and the comments of public protos, name no reason of the second list.
-others=$(sed -n '/^\/\/ No server returns/,/^$/s/.* char \(.*\)\[\] = "\(.*\)";/reasons::\1\n\2/p' services/common/reasons.h)
-if grep -rnwF --exclude='*_test.cc' --exclude=replication_service.proto -e "$others" services/kv/server/{calls,admin} services/rpc/core/call_errors.h \
-  proto/lamppost/{kv,rpc}/v1; then
+others=$(sed -n '/^\/\/ No server returns/,/^$/s/.* char \(.*\)\[\] = "\(.*\)";/reasons::\1\n\2/p' \
+  services/common/reasons.h)
+if grep -rnwF --exclude='*_test.cc' --exclude=replication_service.proto -e "$others" \
+  services/kv/server/{calls,admin} services/rpc/core/call_errors.h proto/lamppost/{kv,rpc}/v1; then
   echo "servers return the reasons above: move them to the first list of reasons.h, and explain them in errors.proto"
   exit 1
 fi
