@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clients/diagram/event.h"
-#include "services/kv/core/replication/replicator.h"
+#include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::playground {
 
@@ -27,7 +27,8 @@ std::string DurationJson(int64_t ms);
 // Returns a running node as JSON: {"status", "entries": [[key, entry]…], "conflicts"}, with the parts that
 // clients/console/state.js reads. `counter`: of its clock. `data`: a cursor over all of Space::kData.
 // unix_ms: the node's wall clock.
-std::string NodeJson(const kv::Replicator& replicator, uint64_t counter, kv::Cursor* data, uint64_t unix_ms);
+std::string NodeJson(const kv::ReplicatorView& replicator, uint64_t counter, kv::Cursor* data,
+                     uint64_t unix_ms);
 
 }  // namespace lamppost::playground
 

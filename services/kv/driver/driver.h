@@ -57,7 +57,7 @@ namespace lamppost::kv {
 // Only declared, so that a change of replication does not recompile the Redis port.
 class Outbox;
 class RawNode;
-class Replicator;
+class ReplicatorView;
 struct Output;
 
 // The version of the route in which a gRPC call on keys runs at a pair. Unset in a cluster.
@@ -76,7 +76,7 @@ class WriteWaiter {
 // Counts members as of the latest commit. Driver's thread only.
 class PeerCounts {
  public:
-  explicit PeerCounts(const Replicator* replicator) : replicator_(*replicator) {}
+  explicit PeerCounts(const ReplicatorView* replicator) : replicator_(*replicator) {}
 
   size_t Members() const;  // Including this node.
   size_t Answering() const;
@@ -87,7 +87,7 @@ class PeerCounts {
   size_t Holding(const VersionVector& writes) const;
 
  private:
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
 };
 
 struct DriverOptions {
@@ -144,7 +144,7 @@ struct DriverMeter {
 class Driver {
  public:
   using Task = std::function<void(RawNode*)>;
-  using Query = std::function<void(const Replicator&)>;
+  using Query = std::function<void(const ReplicatorView&)>;
   // The arguments of Propose.
   struct QueuedWrite {
     Proposal proposal;
@@ -164,14 +164,13 @@ class Driver {
   Driver& operator=(const Driver&) = delete;
 
   // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
-  // for Replicator::StartDelayMs first.
+  // for ReplicatorView::StartDelayMs first.
   absl::Status Start();
   // Processes the queue, stops the thread and fsyncs. Call it when no other thread uses the replicator's
   // clock. Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
   void Stop();
 
-  // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: the size of keys
-  // and values.
+  // Queues a write that has passed CheckProposal. The waiter must live until Done. bytes: of keys and values.
   void Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter);
   // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
   // proposal is then unchanged, and the waiter is not called.
@@ -198,8 +197,7 @@ class Driver {
   // As Post, for the tasks of client calls: returns RESOURCE_EXHAUSTED (OVERLOADED) if too many tasks wait,
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
-  // As PostCall, for a task that only looks at the replicator. It does not wait for the end of a long
-  // command.
+  // As PostCall, for a task that only reads the replicator. It does not wait for the end of a long command.
   absl::Status PostQuery(Query query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replicator's state exactly. Drops it after Stop.
@@ -327,7 +325,7 @@ class Driver {
 
   const DriverOptions options_;
   RawNode* const node_;
-  const Replicator* const replicator_;
+  const ReplicatorView* const replicator_;
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedData data_;

@@ -27,13 +27,13 @@
 
 namespace lamppost::kv {
 
-class Replicator;
+class ReplicatorView;
 struct Output;
 
 class PublishedData {
  public:
   // Both pointers must outlive this object. needs_confirmation: the node belongs to a pair.
-  PublishedData(const Replicator* replicator, const Store* committed, bool needs_confirmation);
+  PublishedData(const ReplicatorView* replicator, const Store* committed, bool needs_confirmation);
   ~PublishedData();
 
   const Store* store() const;
@@ -41,7 +41,8 @@ class PublishedData {
   const PublishedVersionVectors* version_vectors() const { return &version_vectors_; }
   PublishedVersionVectors* version_vectors() { return &version_vectors_; }
   Readiness readiness() const { return readiness_; }
-  // Redis clients read the committed data. So a node stops serving at once, but only starts with its fsync.
+  // A change that stops the service shows at once, because Redis clients read the committed data. A change
+  // that starts the service shows only after its fsync.
   NodeState state() const { return state_; }
 
   // Call it before the group reads the wall clock.
@@ -71,7 +72,7 @@ class PublishedData {
 
   void ShowVectors(const View& view);
 
-  const Replicator& replicator_;
+  const ReplicatorView& replicator_;
   const Store& committed_;
   const bool needs_confirmation_;
   const std::unique_ptr<SharedSnapshot> store_;

@@ -134,8 +134,7 @@ absl::StatusOr<SnapshotFacts> Build(const RestorePlan& plan, InputFile* file, Ro
   return facts;
 }
 
-// Whether the entry counts as a content of its directory. Every new ext4 file system has the folder
-// lost+found.
+// Whether the entry counts as content of its directory. Every new ext4 file system has a lost+found.
 bool IsContent(const fs::directory_entry& entry) {
   return entry.path().filename() != "lost+found";
 }
@@ -316,9 +315,7 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
   }
   if (const std::optional<Hash128> part = ContentHash::PartOf(key, version)) found_.hash.Add(key, *part);
   if (version.value && IsClientKey(key)) ++found_.keys;
-  if (IsClientKey(key) && key != kScriptsKey && key != kReceiptsKey &&
-      version.IsVisible(header_->created_unix_ms))
-    ++visible_keys_;
+  if (IsClientKey(key) && key != kScriptsKey && version.IsVisible(header_->created_unix_ms)) ++visible_keys_;
   if (!version.value && !IsSystemKey(key)) ++found_.tombstones;
   return CheckCounter(version, header_->state);
 }

@@ -95,7 +95,7 @@ class InboundStream : public SyncReactor {
   void OnCancel() override { Close(absl::CancelledError("the peer has gone")); }
 
   void OnDone() override {
-    node_context_->driver()->Post([link = link_](RawNode* node) { node->InboundDown(link); });
+    node_context_->driver()->Post([link = link_](RawNode* node) { node->exchange()->InboundDown(link); });
     service_->Remove(link_);
     self_.reset();  // May delete this object.
   }
@@ -123,7 +123,8 @@ class InboundStream : public SyncReactor {
   void ConfirmFrame() {
     if (const uint64_t now_ms = MonotonicMs(); now_ms >= next_report_ms_) {
       next_report_ms_ = now_ms + kFrameReportMs;
-      node_context_->driver()->Post([frame = frames_->frames()](RawNode* node) { node->NoteFrame(frame); });
+      node_context_->driver()->Post(
+          [frame = frames_->frames()](RawNode* node) { node->exchange()->NoteFrame(frame); });
     }
     SendAnswer(std::nullopt);
     Read();
@@ -157,7 +158,7 @@ class InboundStream : public SyncReactor {
     const SyncMessage message = std::move(message_);
     Read();
     if (!node_context_->Admits(message)) return;
-    if (moves_clock) node->Follow(message);
+    if (moves_clock) node->exchange()->Follow(message);
     node->Receive(link_, message);
   }
 
@@ -186,8 +187,7 @@ class InboundStream : public SyncReactor {
   grpc::ByteBuffer request_;          // The message of the read in progress.
   SyncMessage message_;               // The latest message that was read.
   grpc::ByteBuffer response_;         // The message of the write in progress.
-  // Unset until the sender has proved to be a member, so that no unauthenticated client fills the memory with
-  // frames.
+  // Unset until the sender has proved to be a member, so that no other client fills the memory with frames.
   std::optional<FrameReader> frames_;
   uint64_t next_report_ms_ = 0;
   StreamLifecycle lifecycle_;
@@ -246,7 +246,7 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
                                FromProto(request.unconfirmed_writes()), request.may_be_incomplete()};
       const absl::Status status = check_can_vouch_({request.clock().node_id(), request.cluster()}, owed);
       if (!status.ok()) return finish(status);
-      // The caller gives up its own copy of the writes.
+      // The caller will discard its own copy of the writes, so this node's copy must be durable first.
       node_context_->driver()->FsyncThen(
           [this, finish](const absl::Status& fsync) { fsync.ok() ? scrub_(finish) : finish(fsync); });
     });
