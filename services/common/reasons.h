@@ -49,6 +49,7 @@ inline constexpr char kKeyEmpty[] = "KEY_EMPTY";
 inline constexpr char kKeyHasNul[] = "KEY_HAS_NUL";
 inline constexpr char kKeyNotUtf8[] = "KEY_NOT_UTF8";
 inline constexpr char kKeyRepeated[] = "KEY_REPEATED";
+inline constexpr char kKeyReserved[] = "KEY_RESERVED";
 inline constexpr char kKeyTooLong[] = "KEY_TOO_LONG";
 inline constexpr char kLinkToSelf[] = "LINK_TO_SELF";
 inline constexpr char kMaxmemoryReached[] = "MAXMEMORY_REACHED";

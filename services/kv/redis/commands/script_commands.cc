@@ -23,7 +23,7 @@ using Script = lua::Sandbox::Script;
 constexpr size_t kShaBytes = 40;
 constexpr uint64_t kStoredScriptsMax = 1000;
 
-// Returns null if a gRPC client has put another type under the key.
+// Returns null if the key has another type: a rescue or a backup can bring any version.
 Collection* OpenStoredScripts(const Call& call) {
   const bool is_map = call.transaction.KindOf(kScriptsKey).value_or(Value::Kind::kMap) == Value::Kind::kMap;
   return is_map ? call.transaction.Open(kScriptsKey, Value::Kind::kMap) : nullptr;
