@@ -61,7 +61,6 @@ class Exporter {
 
   Failure CopyKey(kv::v1::KeyValue entry) {
     const std::string& stored = entry.key();
-    if (stored == kv::kScriptsKey) return {};
     if (databases_.only && *databases_.only != kv::PrefixedDatabase(stored).value_or(0)) return {};
     const std::optional<kv::DatabaseKey> key = kv::ParseStoredKey(stored);
     if (!key) return LeaveOut(stored, "is not the stored form of a Redis key, so no Redis client sees it");

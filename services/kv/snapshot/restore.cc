@@ -19,7 +19,6 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record.h"
-#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/rocksdb_storage.h"
@@ -315,7 +314,7 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
   }
   if (const std::optional<Hash128> part = ContentHash::PartOf(key, version)) found_.hash.Add(key, *part);
   if (version.value && IsClientKey(key)) ++found_.keys;
-  if (IsClientKey(key) && key != kScriptsKey && version.IsVisible(header_->created_unix_ms)) ++visible_keys_;
+  if (IsClientKey(key) && !IsInternalKey(key) && version.IsVisible(header_->created_unix_ms)) ++visible_keys_;
   if (!version.value && !IsSystemKey(key)) ++found_.tombstones;
   return CheckCounter(version, header_->state);
 }

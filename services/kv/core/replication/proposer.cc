@@ -11,7 +11,6 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/resolution.h"
 #include "services/kv/core/store/transaction.h"
-#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/group_element.h"
 #include "services/kv/core/value/limits.h"
 
@@ -47,7 +46,7 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
 bool AddsLiveData(const Proposal& proposal) {
   return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
            const absl::string_view key = OwnerOf(operation.key);
-           if (IsSystemKey(key) || key == kScriptsKey) return false;
+           if (IsInternalKey(key)) return false;
            if (const auto* change = operation.As<action::ChangeFields>())
              return !absl::c_all_of(change->map.fields, std::mem_fn(&FieldChange::IsDeletion));
            if (const auto* change = operation.As<action::ChangeCollection>()) return change->adds;

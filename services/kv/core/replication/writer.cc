@@ -11,7 +11,6 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/transaction.h"
-#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
