@@ -21,7 +21,7 @@ from tests.support.tls_pair import info, put_once, trusting_context
 from tests.support.wall_clock import WallClock
 
 DAY_S = 86400
-NOT_AFTER = "lamppost_tls_certificate_not_after_seconds"
+NOT_AFTER = "lamppost_tls_certificate_expiry_timestamp_seconds"
 # A busy machine must cause no fail-over.
 PATIENT = ("--failover-timeout", "20s")
 
@@ -409,7 +409,7 @@ class HostileWitnessTest(SecretPairTest):
                       attempt(self.primary, *self.admin, "member", "add", f"https://{impostors[1].address}"))
         self.assertEqual(self.log_in(self.primary).pipeline("SET k later", "WAIT 1 1000"), ["OK", 0])
         for impostor in impostors:
-            self.assertEqual(json.loads(attempt(impostor, *self.admin, "-o", "json", "status"))["keys"], "0")
+            self.assertEqual(json.loads(attempt(impostor, *self.admin, "-o", "json", "status"))["keys"], 0)
 
 
 class OptionsTest(ServerTest):

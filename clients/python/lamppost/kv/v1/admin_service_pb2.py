@@ -19,7 +19,7 @@ from lamppost.kv.v1 import trace_pb2 as lamppost_dot_kv_dot_v1_dot_trace__pb2
 from lamppost.kv.v1 import types_pb2 as lamppost_dot_kv_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"lamppost/kv/v1/admin_service.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1elamppost/kv/v1/conflicts.proto\x1a\x1blamppost/kv/v1/faults.proto\x1a\x1alamppost/kv/v1/trace.proto\x1a\x1alamppost/kv/v1/types.proto\"\x9e\x01\n\x0fSnapshotRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x07session\x18\x02 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x34\n\tcondition\x18\x03 \x01(\x0e\x32!.lamppost.kv.v1.SnapshotCondition\"g\n\x10SnapshotResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05\x63hunk\x18\x02 \x01(\x0c\x12\x17\n\x0f\x65stimated_bytes\x18\x03 \x01(\x04\"A\n\x12ListMembersRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"k\n\x13ListMembersResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\'\n\x07members\x18\x02 \x03(\x0b\x32\x16.lamppost.kv.v1.Member\"\x95\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.lamppost.kv.v1.MemberState\x12\x0c\n\x04self\x18\x04 \x01(\x08\x12/\n\x0blast_answer\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"a\n\x10\x41\x64\x64MemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\"h\n\x11\x41\x64\x64MemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12&\n\x06member\x18\x02 \x01(\x0b\x32\x16.lamppost.kv.v1.Member\"b\n\x13RemoveMemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"C\n\x14RemoveMemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"^\n\x0fHandOverRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"?\n\x10HandOverResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp*\x96\x01\n\x11SnapshotCondition\x12\"\n\x1eSNAPSHOT_CONDITION_UNSPECIFIED\x10\x00\x12\x1e\n\x1aSNAPSHOT_CONDITION_SERVING\x10\x01\x12 \n\x1cSNAPSHOT_CONDITION_CONFIRMED\x10\x02\x12\x1b\n\x17SNAPSHOT_CONDITION_NONE\x10\x03*u\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11MEMBER_STATE_SEED\x10\x01\x12\x17\n\x13MEMBER_STATE_MEMBER\x10\x02\x12\x18\n\x14MEMBER_STATE_REMOVED\x10\x03\x32\xc7\x08\n\x0c\x41\x64minService\x12T\n\x08Snapshot\x12\x1f.lamppost.kv.v1.SnapshotRequest\x1a .lamppost.kv.v1.SnapshotResponse\"\x03\x90\x02\x01\x30\x01\x12[\n\x0bListMembers\x12\".lamppost.kv.v1.ListMembersRequest\x1a#.lamppost.kv.v1.ListMembersResponse\"\x03\x90\x02\x01\x12P\n\tAddMember\x12 .lamppost.kv.v1.AddMemberRequest\x1a!.lamppost.kv.v1.AddMemberResponse\x12Y\n\x0cRemoveMember\x12#.lamppost.kv.v1.RemoveMemberRequest\x1a$.lamppost.kv.v1.RemoveMemberResponse\x12M\n\x08HandOver\x12\x1f.lamppost.kv.v1.HandOverRequest\x1a .lamppost.kv.v1.HandOverResponse\x12\x61\n\rListConflicts\x12$.lamppost.kv.v1.ListConflictsRequest\x1a%.lamppost.kv.v1.ListConflictsResponse\"\x03\x90\x02\x01\x12O\n\x07\x45xplain\x12\x1e.lamppost.kv.v1.ExplainRequest\x1a\x1f.lamppost.kv.v1.ExplainResponse\"\x03\x90\x02\x01\x12\x62\n\x0fResolveConflict\x12&.lamppost.kv.v1.ResolveConflictRequest\x1a\'.lamppost.kv.v1.ResolveConflictResponse\x12Y\n\x0cSetLinkFault\x12#.lamppost.kv.v1.SetLinkFaultRequest\x1a$.lamppost.kv.v1.SetLinkFaultResponse\x12\x62\n\x0f\x43learLinkFaults\x12&.lamppost.kv.v1.ClearLinkFaultsRequest\x1a\'.lamppost.kv.v1.ClearLinkFaultsResponse\x12\x64\n\x0eListLinkFaults\x12%.lamppost.kv.v1.ListLinkFaultsRequest\x1a&.lamppost.kv.v1.ListLinkFaultsResponse\"\x03\x90\x02\x01\x12K\n\x05Trace\x12\x1c.lamppost.kv.v1.TraceRequest\x1a\x1d.lamppost.kv.v1.TraceResponse\"\x03\x90\x02\x01\x30\x01\x42:\n\x0elamppost.kv.v1B\x11\x41\x64minServiceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"lamppost/kv/v1/admin_service.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1elamppost/kv/v1/conflicts.proto\x1a\x1blamppost/kv/v1/faults.proto\x1a\x1alamppost/kv/v1/trace.proto\x1a\x1alamppost/kv/v1/types.proto\"\x9e\x01\n\x0fSnapshotRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12(\n\x07session\x18\x02 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x34\n\tcondition\x18\x03 \x01(\x0e\x32!.lamppost.kv.v1.SnapshotCondition\"g\n\x10SnapshotResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05\x63hunk\x18\x02 \x01(\x0c\x12\x17\n\x0f\x65stimated_bytes\x18\x03 \x01(\x04\"A\n\x12ListMembersRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"k\n\x13ListMembersResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\'\n\x07members\x18\x02 \x03(\x0b\x32\x16.lamppost.kv.v1.Member\"\x98\x01\n\x06Member\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12*\n\x05state\x18\x03 \x01(\x0e\x32\x1b.lamppost.kv.v1.MemberState\x12\x0c\n\x04self\x18\x04 \x01(\x08\x12\x32\n\x0elast_answer_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"a\n\x10\x41\x64\x64MemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\"h\n\x11\x41\x64\x64MemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12&\n\x06member\x18\x02 \x01(\x0b\x32\x16.lamppost.kv.v1.Member\"b\n\x13RemoveMemberRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"C\n\x14RemoveMemberResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"^\n\x0fHandOverRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"?\n\x10HandOverResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp*\xb9\x01\n\x11SnapshotCondition\x12\"\n\x1eSNAPSHOT_CONDITION_UNSPECIFIED\x10\x00\x12\x1e\n\x1aSNAPSHOT_CONDITION_SERVING\x10\x01\x12 \n\x1cSNAPSHOT_CONDITION_CONFIRMED\x10\x02\x12\x1b\n\x17SNAPSHOT_CONDITION_NONE\x10\x03\x12!\n\x1dSNAPSHOT_CONDITION_UP_TO_DATE\x10\x04*u\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11MEMBER_STATE_SEED\x10\x01\x12\x17\n\x13MEMBER_STATE_MEMBER\x10\x02\x12\x18\n\x14MEMBER_STATE_REMOVED\x10\x03\x32\xc7\x08\n\x0c\x41\x64minService\x12T\n\x08Snapshot\x12\x1f.lamppost.kv.v1.SnapshotRequest\x1a .lamppost.kv.v1.SnapshotResponse\"\x03\x90\x02\x01\x30\x01\x12[\n\x0bListMembers\x12\".lamppost.kv.v1.ListMembersRequest\x1a#.lamppost.kv.v1.ListMembersResponse\"\x03\x90\x02\x01\x12P\n\tAddMember\x12 .lamppost.kv.v1.AddMemberRequest\x1a!.lamppost.kv.v1.AddMemberResponse\x12Y\n\x0cRemoveMember\x12#.lamppost.kv.v1.RemoveMemberRequest\x1a$.lamppost.kv.v1.RemoveMemberResponse\x12M\n\x08HandOver\x12\x1f.lamppost.kv.v1.HandOverRequest\x1a .lamppost.kv.v1.HandOverResponse\x12\x61\n\rListConflicts\x12$.lamppost.kv.v1.ListConflictsRequest\x1a%.lamppost.kv.v1.ListConflictsResponse\"\x03\x90\x02\x01\x12O\n\x07\x45xplain\x12\x1e.lamppost.kv.v1.ExplainRequest\x1a\x1f.lamppost.kv.v1.ExplainResponse\"\x03\x90\x02\x01\x12\x62\n\x0fResolveConflict\x12&.lamppost.kv.v1.ResolveConflictRequest\x1a\'.lamppost.kv.v1.ResolveConflictResponse\x12Y\n\x0cSetLinkFault\x12#.lamppost.kv.v1.SetLinkFaultRequest\x1a$.lamppost.kv.v1.SetLinkFaultResponse\x12\x62\n\x0f\x43learLinkFaults\x12&.lamppost.kv.v1.ClearLinkFaultsRequest\x1a\'.lamppost.kv.v1.ClearLinkFaultsResponse\x12\x64\n\x0eListLinkFaults\x12%.lamppost.kv.v1.ListLinkFaultsRequest\x1a&.lamppost.kv.v1.ListLinkFaultsResponse\"\x03\x90\x02\x01\x12K\n\x05Trace\x12\x1c.lamppost.kv.v1.TraceRequest\x1a\x1d.lamppost.kv.v1.TraceResponse\"\x03\x90\x02\x01\x30\x01\x42:\n\x0elamppost.kv.v1B\x11\x41\x64minServiceProtoP\x01Z\x13lamppost/kv/v1;kvv1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.admin_service_pb2', globals())
@@ -39,10 +39,10 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _ADMINSERVICE.methods_by_name['ListLinkFaults']._serialized_options = b'\220\002\001'
   _ADMINSERVICE.methods_by_name['Trace']._options = None
   _ADMINSERVICE.methods_by_name['Trace']._serialized_options = b'\220\002\001'
-  _SNAPSHOTCONDITION._serialized_start=1365
-  _SNAPSHOTCONDITION._serialized_end=1515
-  _MEMBERSTATE._serialized_start=1517
-  _MEMBERSTATE._serialized_end=1634
+  _SNAPSHOTCONDITION._serialized_start=1368
+  _SNAPSHOTCONDITION._serialized_end=1553
+  _MEMBERSTATE._serialized_start=1555
+  _MEMBERSTATE._serialized_end=1672
   _SNAPSHOTREQUEST._serialized_start=236
   _SNAPSHOTREQUEST._serialized_end=394
   _SNAPSHOTRESPONSE._serialized_start=396
@@ -52,19 +52,19 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _LISTMEMBERSRESPONSE._serialized_start=568
   _LISTMEMBERSRESPONSE._serialized_end=675
   _MEMBER._serialized_start=678
-  _MEMBER._serialized_end=827
-  _ADDMEMBERREQUEST._serialized_start=829
-  _ADDMEMBERREQUEST._serialized_end=926
-  _ADDMEMBERRESPONSE._serialized_start=928
-  _ADDMEMBERRESPONSE._serialized_end=1032
-  _REMOVEMEMBERREQUEST._serialized_start=1034
-  _REMOVEMEMBERREQUEST._serialized_end=1132
-  _REMOVEMEMBERRESPONSE._serialized_start=1134
-  _REMOVEMEMBERRESPONSE._serialized_end=1201
-  _HANDOVERREQUEST._serialized_start=1203
-  _HANDOVERREQUEST._serialized_end=1297
-  _HANDOVERRESPONSE._serialized_start=1299
-  _HANDOVERRESPONSE._serialized_end=1362
-  _ADMINSERVICE._serialized_start=1637
-  _ADMINSERVICE._serialized_end=2732
+  _MEMBER._serialized_end=830
+  _ADDMEMBERREQUEST._serialized_start=832
+  _ADDMEMBERREQUEST._serialized_end=929
+  _ADDMEMBERRESPONSE._serialized_start=931
+  _ADDMEMBERRESPONSE._serialized_end=1035
+  _REMOVEMEMBERREQUEST._serialized_start=1037
+  _REMOVEMEMBERREQUEST._serialized_end=1135
+  _REMOVEMEMBERRESPONSE._serialized_start=1137
+  _REMOVEMEMBERRESPONSE._serialized_end=1204
+  _HANDOVERREQUEST._serialized_start=1206
+  _HANDOVERREQUEST._serialized_end=1300
+  _HANDOVERRESPONSE._serialized_start=1302
+  _HANDOVERRESPONSE._serialized_end=1365
+  _ADMINSERVICE._serialized_start=1675
+  _ADMINSERVICE._serialized_end=2770
 # @@protoc_insertion_point(module_scope)
