@@ -147,8 +147,7 @@ def write_to_pair(node, prefix):
     lines = [{"key": "list", "type": "list", "elements": ["a", "b" * 200]},
              {"key": "sorted-set", "type": "sorted set", "elements": [["a", "1.5"], ["b", "-inf"]]},
              {"key": "stream", "type": "stream", "elements": [["7-1", "field", "value"]]}]
-    node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "
-" for line in lines))
+    node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
     return send_twice(node, [["put", prefix + "once", "x", "--request-id", prefix + "put"],
                              ["incr", prefix + "counted-once", "7", "--request-id", prefix + "incr"]])
 
