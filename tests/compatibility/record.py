@@ -165,6 +165,8 @@ def record_pair_links(p, q, calls_to_p, calls_to_q, folder):
         assert [client.call("INCRBY", "tunnelled", 5), client.call("QUIT")] == [5, "OK"]
     tunnel = of_method(calls_to_p, "tunnel")[-1]
     wait_for("the end of the tunnel", lambda: b"".join(tunnel.requests).endswith(pair_links.END_MARK))
+    turns = b"".join(tunnel.requests)
+    tunnel.requests = [turns[turns.rindex(b"LAMPPOST-TUNNEL"):]]  # Earlier clients have used it, too.
     link = of_method(calls_to_q, "/Sync")[-1]
     refused = {sync_links.field(answer, sync_links.RESPONSE_SEQUENCE) for answer in link.responses
                if sync_links.field(answer, sync_links.RESPONSE_REFUSAL)}
