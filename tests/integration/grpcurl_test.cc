@@ -58,7 +58,7 @@ class Grpcurl : public ::testing::Test {
 TEST_F(Grpcurl, ListsAndDescribesEveryService) {
   const Finished list = Run({}, {"list"});
   ASSERT_EQ(list.exit_code, 0) << list.err;
-  for (const char* service : {kKvService, kAdminService, "lamppost.kv.v1.ReplicationService",
+  for (const char* service : {kKvService, kAdminService, "lamppost.kv.internal.v1.ReplicationService",
                               "grpc.health.v1.Health", "grpc.reflection.v1alpha.ServerReflection"}) {
     EXPECT_THAT(list.out, HasSubstr(service));
     const Finished described = Run({}, {"describe", service});
@@ -138,8 +138,9 @@ TEST_F(Grpcurl, ListsMembersAndTakesASnapshot) {
 TEST_F(Grpcurl, ShowsStatusAndHealth) {
   const Finished status = Call("lamppost.kv.v1.KvService/Status", "{}");
   ASSERT_EQ(status.exit_code, 0) << status.err;
-  for (const char* field : {"node_id", "incarnation", "clock", "version_vector", "keys", "tombstones",
-                            "content_hash", "stable", "peers", "address", "state", "lag", "converged"}) {
+  for (const char* field :
+       {"node_id", "incarnation", "clock", "version_vector", "keys", "tombstones", "content_hash", "stable",
+        "peers", "address", "state", "lag_counters", "converged"}) {
     EXPECT_THAT(Plain(status.out), HasSubstr(Field(field)));
   }
   for (const std::string& service : {std::string(), std::string(kKvService)}) {

@@ -65,7 +65,8 @@ class ForgedClockTest(ServerTest):
     def test_no_stream_moves_the_clock(self):
         node = self.start_node()
         for method in (KV + "BulkWrite", KV + "Watch", ADMIN + "Snapshot", ADMIN + "Trace",
-                       "lamppost.kv.v1.ReplicationService/Sync", "lamppost.kv.v1.ReplicationService/Vouch"):
+                       "lamppost.kv.internal.v1.ReplicationService/Sync",
+                       "lamppost.kv.internal.v1.ReplicationService/Vouch"):
             stream(node, method, counter_in(DAY_S))
             self.assertLess(lead_s(node), 1, method)
 
@@ -101,7 +102,7 @@ class ForgedClockTest(ServerTest):
         self.assertLess(node.metrics()["lamppost_kv_clock_lead_seconds"], 1)
         node.post(KV + "Get", key="x", clock={"counter": counter_in(59)})
         self.assertIn("ahead of the wall clock", node.cli("status"))
-        self.assertGreater(int(node.json("status")["clock_lead_ms"]), 1000)
+        self.assertGreater(float(node.json("status")["clock_lead"][:-1]), 1)
         wait_for("the metric", lambda: 1 < node.metric("lamppost_kv_clock_lead_seconds") < 60)
 
 

@@ -307,14 +307,15 @@ class WitnessRoleTest(ServerTest):
                  ("Get", {"key": "lock"}), ("Scan", {}), ("Scan", {"prefix": "lamppost/"})]
         calls = [(KV + method, request) for method, request in calls]
         calls += [(ADMIN + "AddMember", {"address": "127.0.0.1:1", "nodeId": "X"}), (ADMIN + "Explain", {"key": "k"}),
-                  (ADMIN + "ListConflicts", {}), (ADMIN + "Rescue", {})]
+                  (ADMIN + "ListConflicts", {}), ("lamppost.kv.internal.v1.RescueService/Rescue", {})]
         for method, request in calls:
             answer = self.witness.post(method, **request)
             self.assertEqual((answer.get("code"), reason_of(answer)), ("unavailable", "NODE_IS_WITNESS"), method)
         with Watch(self.witness, key="lock") as watch:
             self.assertEqual(watch.read(), "NODE_IS_WITNESS")
         status = self.witness.post(KV + "Status")
-        self.assertEqual((status["isWitness"], status.get("keys"), status.get("tombstones")), (True, None, None))
+        self.assertEqual((status["shape"], status.get("keys"), status.get("tombstones")),
+                         ("SHAPE_WITNESS", None, None))
 
         self.assertIsNone(reason_of(put(self.witness, record, "A/1", condition={"exists": False})))
         self.assertIn(record, self.witness.cli("scan", "lamppost/witness/"))

@@ -23,17 +23,28 @@
 #include "clients/cli/recovery/rescue_summary.h"
 #include "clients/cli/recovery/rescued_value.h"
 #include "clients/cpp/admin_client.h"
+#include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/retry.h"
+#include "lamppost/kv/internal/v1/rescue_service.grpc.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/protocol_version.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/damaged_store.h"
 #include "services/storage/data_directory.h"
 
 namespace lamppost::cli {
 namespace {
+
+// A merge carries the stored scripts, too. But no summary names them, and `load` would reject a file with
+// them.
+std::set<std::string> PublicKeysAmong(std::set<std::string> keys) {
+  std::erase_if(keys, kv::IsInternalKey);
+  return keys;
+}
 
 // The file.
 
@@ -75,12 +86,12 @@ class RescueExport {
         arguments.rescue.directory, [this](const kv::ReadableEntry& entry) { Add(entry); },
         store_.mutable_gaps());
     if (!read.ok()) return context_->ReportUsage(read.message());
-    summary_.shortcomings.affected = store_.AffectedKeys();
+    summary_.shortcomings.affected = PublicKeysAmong(store_.AffectedKeys());
     for (const std::string& key : collections_) WriteCollection(key);
     if (status_.ok()) status_ = file_->Commit();
     if (!status_.ok()) return context_->Report(status_);
     for (const auto& [key, record] : store_.RecordsBeforeUnconfirmed(0)) {
-      if (!kv::IsSystemKey(key)) summary_.shortcomings.unconfirmed.emplace(kv::OwnerOf(key));
+      if (!kv::IsInternalKey(key)) summary_.shortcomings.unconfirmed.emplace(kv::OwnerOf(key));
     }
     summary_.outcome = RescueOutcome::kExported;
     summary_.file = arguments.file;
@@ -90,7 +101,7 @@ class RescueExport {
  private:
   void Add(const kv::ReadableEntry& entry) {
     std::optional<kv::Version> version = store_.Add(entry);
-    if (!version || kv::IsSystemKey(entry.key)) return;
+    if (!version || kv::IsInternalKey(entry.key)) return;
     if (version->IsHeader() || kv::IsElementKey(entry.key)) {
       collections_.emplace(kv::OwnerOf(entry.key));
     } else if (version->value) {
@@ -173,7 +184,12 @@ class NodeSnapshot : private client::SnapshotReceiver, private kv::SnapshotSink 
 class RescueSender {
  public:
   RescueSender(Context* context, const Origin& store, const kv::VersionVector& version_vector)
-      : context_(context), client_(context->MakeAdminClient()) {
+      : context_(context),
+        options_(context->MakeOptions()),
+        link_(options_.nodes.front(), options_.credentials),
+        connection_(client::ConnectionOptionsOf(options_, context->environment())) {
+    request_.mutable_protocol()->set_current(kv::kProtocolVersion.current);
+    request_.mutable_protocol()->set_oldest(kv::kProtocolVersion.oldest);
     std::random_device random;
     request_.set_id(std::uniform_int_distribution<uint64_t>()(random));
     ToProto(store, request_.mutable_store());
@@ -189,7 +205,7 @@ class RescueSender {
     std::string version = kv::EncodeVersion(entry.version);
     const bool continues_event = std::exchange(event_, entry.version.timestamp) == entry.version.timestamp;
     MakeRoom(entry.key.size() + version.size(), (continues_event ? 8 : 1) * kRequestBytes);
-    kv::v1::RescuedVersion* const added = request_.add_versions();
+    kv::internal::v1::RescuedVersion* const added = request_.add_versions();
     added->set_key(entry.key);
     added->set_version(std::move(version));
   }
@@ -206,15 +222,32 @@ class RescueSender {
   bool has_merged() const { return has_merged_; }
 
  private:
+  using Stub = kv::internal::v1::RescueService::Stub;
+
   static constexpr size_t kRequestBytes = size_t{256} << 10;
 
   void MakeRoom(size_t bytes, size_t bytes_max) {
     if (bytes_ > 0 && bytes_ + bytes > bytes_max) Send();
     bytes_ += bytes;
   }
+  client::Result<kv::internal::v1::RescueResponse> Call() {
+    client::Result<kv::internal::v1::RescueResponse> result;
+    client::CallSpec spec{"Rescue", client::CallKind::kRepeatableWrite, "", context_->RemainingMs()};
+    spec.noun = "change";
+    client::CallEnd end = connection_.Call(spec, [&](size_t, uint64_t clock, int64_t timeout_ms) {
+      request_.mutable_clock()->set_counter(clock);
+      result.response.Clear();
+      return client::AttemptOver(&link_, &Stub::Rescue, request_, timeout_ms, &result.response);
+    });
+    result.status = std::move(end.status);
+    result.outcome = end.outcome;
+    result.node = std::move(end.node);
+    result.attempts = end.attempts;
+    return result;
+  }
   void Send() {
     if (!failure_) {
-      const auto answer = client_->Rescue(request_, {context_->RemainingMs()});
+      const auto answer = Call();
       if (!answer.ok()) failure_ = FailureOf(answer);
       has_merged_ |= answer.response.merged();
     }
@@ -225,8 +258,10 @@ class RescueSender {
   }
 
   Context* const context_;
-  const std::unique_ptr<client::AdminClient> client_;
-  kv::v1::RescueRequest request_;
+  const client::ClientOptions options_;
+  client::ReadyLink<Stub> link_;
+  client::Connection connection_;
+  kv::internal::v1::RescueRequest request_;
   size_t bytes_ = 0;  // Of its versions and rewrites.
   Timestamp event_;   // Of the latest version.
   bool has_merged_ = false;
@@ -251,8 +286,12 @@ class RescueAtNode {
     RescuePlan::Result plan = plan_->Finish();
     summary_.node_id = node_.node_id;
     summary_.may_lose_writes = plan.may_lose_writes;
-    summary_.shortcomings = std::move(plan.shortcomings);
+    summary_.shortcomings = {.unconfirmed = PublicKeysAmong(plan.shortcomings.unconfirmed),
+                             .affected = PublicKeysAmong(plan.shortcomings.affected),
+                             .concurrent = PublicKeysAmong(plan.shortcomings.concurrent),
+                             .undecodable = PublicKeysAmong(plan.shortcomings.undecodable)};
     if (plan.keys.empty()) return Print();
+    plan.keys = PublicKeysAmong(std::move(plan.keys));
     if (plan.is_too_late) return Save(plan.keys);
     std::optional<Failure> failure = Merge(plan);
     if (!failure) {

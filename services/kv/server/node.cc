@@ -11,12 +11,15 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "services/common/address.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/common/version.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
@@ -114,13 +117,16 @@ void FillPeer(const ReplicatorView& replicator, const Peer& peer, uint64_t now_m
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
   status->set_detail(peer.link().detail().empty() ? peer.memory_problem() : peer.link().detail());
-  if (peer.link().state() == LinkState::kRefused && peer.link().detail() == ToString(peer.last_refusal())) {
+  if (peer.incompatibility() && peer.link().detail() == peer.incompatibility()->why) {
+    status->set_refusal(v1::SYNC_REFUSAL_INCOMPATIBLE);
+  } else if (peer.link().state() == LinkState::kRefused &&
+             peer.link().detail() == ToString(peer.last_refusal())) {
     status->set_refusal(static_cast<v1::SyncRefusal>(peer.last_refusal()));
     // The peer also says so if no process answers at the address, which is the usual case.
     if (peer.last_refusal() == Refusal::kNotAtAddress)
       status->set_detail("the peer does not reach this node at its address");
   }
-  status->set_lag(LagOf(peer, replicator));
+  status->set_lag_counters(LagOf(peer, replicator));
   status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
   status->set_divergent_buckets(peer.link().repair().divergent_buckets());
@@ -132,8 +138,8 @@ void FillPeer(const ReplicatorView& replicator, const Peer& peer, uint64_t now_m
   status->set_content_hash(ToHex(peer.report().content_hash));
   status->set_recounting(peer.report().is_recounting);
   status->set_impaired(peer.report().service_level != ServiceLevel::kNormal);
-  status->set_clock_offset_ms(peer.clock_offset().ms());
-  status->set_last_answer_ms(now_ms - peer.last_heard_ms());
+  *status->mutable_clock_offset() = DurationOfMs(peer.clock_offset().ms());
+  *status->mutable_last_answer_age() = DurationOfMs(now_ms - peer.last_heard_ms());
 }
 
 void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
@@ -165,6 +171,12 @@ void FillRedis(const ReplicatorView& replicator, v1::RedisStatus* redis) {
   redis->set_maxmemory_reached(replicator.evictor().IsFull());
 }
 
+// The store counts kScriptsKey among its keys, but clients do not see it.
+bool HasScripts(const StoreReader& store) {
+  const absl::StatusOr<std::optional<Version>> version = VersionReader(&store).Get(kScriptsKey);
+  return version.ok() && *version && !(*version)->IsTombstone();
+}
+
 }  // namespace
 
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
@@ -175,7 +187,6 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& r
   response->set_cluster(facts.cluster);
   if (replicator.cluster_id().is_final) response->set_cluster_id(replicator.cluster_id().ToHex());
   response->set_version(facts.version);
-  response->set_is_witness(facts.is_witness);
   ToProto(replicator.version_vector(), response->mutable_version_vector());
   response->set_keys(replicator.data_state().keys);
   response->set_tombstones(replicator.data_state().tombstones);
@@ -188,14 +199,14 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& r
     v1::PeerStatus* const status = response->add_peers();
     FillPeer(replicator, peers[i], now_ms, status);
     if (i >= lags.size()) continue;
-    if (lags[i].writes) status->set_lag_writes(*lags[i].writes);
-    status->set_lag_ms(lags[i].ms);
-    status->set_lead_ms(lags[i].lead_ms);
+    if (lags[i].writes) status->set_lag_keys(*lags[i].writes);
+    *status->mutable_lag() = DurationOfMs(lags[i].ms);
+    *status->mutable_lead() = DurationOfMs(lags[i].lead_ms);
   }
   response->set_converged(replicator.Converged());
   response->set_conflicts(replicator.ledger().conflicts());
   response->set_durability(facts.durability);
-  response->set_uptime_ms(now_ms - facts.started_ms);
+  *response->mutable_uptime() = DurationOfMs(now_ms - facts.started_ms);
   response->set_gc_watermark(replicator.data_state().gc_watermark.Max());
   for (const StabilityBlocker& blocker : replicator.members().StabilityBlockers()) {
     v1::StabilityBlocker* const message = response->add_blocked_by();
@@ -203,10 +214,8 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& r
     message->set_address(blocker.address);
     message->set_detail(blocker.detail);
   }
-  response->set_filling(replicator.IsFilling());
   response->set_clock_kind(replicator.options().clock == ClockKind::kHybrid ? v1::CLOCK_KIND_HYBRID
                                                                             : v1::CLOCK_KIND_LOGICAL);
-  response->set_removed(replicator.local_state().removed);
   response->set_ledger_entries(replicator.ledger().size());
   response->set_ledger_open(replicator.ledger().open());
   response->set_ledger_dropped(replicator.ledger().dropped());
@@ -327,8 +336,8 @@ class WithoutHeartbeats : public grpc::experimental::ServerInterceptorFactoryInt
   const std::shared_ptr<ServerInterceptorFactoryInterface> next_;
 };
 
-v1::ShareSettingsRequest SettingsToShare(const Settings& settings) {
-  v1::ShareSettingsRequest shared;
+internal::v1::ShareSettingsRequest SettingsToShare(const Settings& settings) {
+  internal::v1::ShareSettingsRequest shared;
   for (const auto& [name, value] : OptionsThatClientsNotice(settings))
     (*shared.mutable_options())[name] = value;
   if (settings.redis) shared.set_redis_port(settings.redis->port);
@@ -428,7 +437,6 @@ absl::Status Node::Open() {
   if (absl::Status status = OpenReplicator(); !status.ok()) return status;
   facts_.version = kVersion;
   facts_.cluster = settings_.cluster;
-  facts_.is_witness = settings_.is_witness;
   facts_.durability =
       settings_.durability == Durability::kSync ? v1::DURABILITY_SYNC : v1::DURABILITY_INTERVAL;
   facts_.started_ms = MonotonicMs();
@@ -517,6 +525,7 @@ absl::Status Node::Serve() {
   admin_service_ = std::make_unique<AdminServiceImpl>(MemberAdminOptions{settings_.cluster, peer_credentials},
                                                       limits, node_context_.get(), inspected,
                                                       snapshot_calls_.get(), faults_.get(), traces_.get());
+  rescue_service_ = std::make_unique<RescueServiceImpl>(limits, node_context_.get());
   links_ = std::make_unique<PeerLinks>(node_context_.get(), peer_credentials);
   if (settings_.witness)
     CreateWitnessLink(tls_ == nullptr ? nullptr : security::MakeWitnessCredentials(settings_.tls));
@@ -541,7 +550,8 @@ absl::Status Node::Serve() {
   options.initial_state = ServingState::kNotServing;
   options.services = {{kv_service_.get(), v1::KvService::service_full_name()},
                       {admin_service_.get(), v1::AdminService::service_full_name()},
-                      {replication_service_.get(), v1::ReplicationService::service_full_name()}};
+                      {rescue_service_.get(), internal::v1::RescueService::service_full_name()},
+                      {replication_service_.get(), internal::v1::ReplicationService::service_full_name()}};
   if (settings_.metrics) {
     request_metrics_ = std::make_shared<RequestMetrics>(ServiceNames(options));
     options.interceptors = {std::make_shared<WithoutHeartbeats>(request_metrics_->interceptors())};
@@ -772,7 +782,7 @@ void Node::ShareSettings(uint64_t now_ms) {
 }
 
 // Unless a node announces another address, clients are sent to the host at which its peer reaches it.
-void Node::LearnAddresses(const v1::ShareSettingsRequest& of_peer) {
+void Node::LearnAddresses(const internal::v1::ShareSettingsRequest& of_peer) {
   const std::vector<Peer>& peers = replicator_->peers();
   const auto peer = std::ranges::find_if(peers, [&](const Peer& each) {
     return !each.is_retired() && each.node_id() == of_peer.clock().node_id();
@@ -922,7 +932,7 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
   const std::optional<BackupState> state = ReadBackupState(settings_.backup_directory, absl::Now());
   if (!state) return;
   v1::BackupStatus* const backup = response->mutable_backup();
-  if (state->saved) backup->mutable_saved()->set_seconds(absl::ToUnixSeconds(*state->saved));
+  if (state->saved) backup->mutable_saved_at()->set_seconds(absl::ToUnixSeconds(*state->saved));
   backup->set_overdue(state->is_overdue);
   backup->set_failed(state->has_failed);
   backup->set_missing_bytes(
@@ -939,11 +949,11 @@ std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareSta
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
           store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
           with_activity = request.with_activity()](const ReplicatorView&, v1::StatusResponse* response) {
+    response->MergeFrom(of_disk);
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
     response->set_damage(absl::CHexEscape(damage().message()));
     for (const std::string& path : set_aside) response->add_set_aside(path);
-    response->MergeFrom(of_disk);
     if (response->has_backup())
       response->mutable_backup()->set_refused(!CheckNotOutdated(*replicator_, *driver_).ok());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
@@ -960,15 +970,21 @@ std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareSta
 
 void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const {
   FillStatus(facts_, MonotonicMs(), *replicator_, lags, response);
+  if (response->keys() > 0 && HasScripts(*storage_)) response->set_keys(response->keys() - 1);
   response->set_state(ToProto(Health()));
   if (faults_) response->set_link_faults(faults_->count());
-  response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  if (!response->has_disk())
+    response->mutable_disk()->set_free_bytes(
+        driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  response->mutable_disk()->set_reserve_bytes(settings_.disk_reserve_bytes);
   if (settings_.clock == ClockKind::kHybrid) {
     const uint64_t counter = raw_node_->clock()->now();
-    response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
+    *response->mutable_clock_lead() = DurationOfMs((counter - std::min(counter, UnixUs())) / 1000);
   }
-  response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
   response->set_files_deleted(AreFilesDeleted());
+  response->set_shape(settings_.is_witness   ? v1::SHAPE_WITNESS
+                      : failover_ != nullptr ? v1::SHAPE_PAIR
+                                             : v1::SHAPE_CLUSTER);
   if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
   if (settings_.redis) FillRedis(*replicator_, response->mutable_redis());
   JudgeHealth(response);
@@ -1012,8 +1028,9 @@ void Node::UpdateHealth() {
   const bool serves_peers = state != NodeState::kDecidingIncarnation && state != NodeState::kRemoved;
   set("", state == NodeState::kServing);
   set(v1::KvService::service_full_name(), state == NodeState::kServing);
-  set(v1::ReplicationService::service_full_name(), serves_peers);
+  set(internal::v1::ReplicationService::service_full_name(), serves_peers);
   set(v1::AdminService::service_full_name(), serves_peers && is_ready);
+  set(internal::v1::RescueService::service_full_name(), serves_peers && is_ready);
 }
 
 }  // namespace lamppost::kv

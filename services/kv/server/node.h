@@ -24,6 +24,7 @@
 #include "services/kv/driver/outbox.h"
 #include "services/kv/redis/server.h"
 #include "services/kv/server/admin/admin_service.h"
+#include "services/kv/server/admin/rescue_service.h"
 #include "services/kv/server/admin/snapshot_calls.h"
 #include "services/kv/server/admin/trace_calls.h"
 #include "services/kv/server/calls/kv_service.h"
@@ -54,7 +55,6 @@ struct NodeFacts {
   std::string cluster;
   v1::Durability durability = v1::DURABILITY_UNSPECIFIED;
   uint64_t started_ms = 0;
-  bool is_witness = false;
 };
 
 // Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
@@ -147,7 +147,7 @@ class Node : private Outbox {
   void ReportAlive();
   void FollowRoute();
   void ShareSettings(uint64_t now_ms);
-  void LearnAddresses(const v1::ShareSettingsRequest& of_peer);
+  void LearnAddresses(const internal::v1::ShareSettingsRequest& of_peer);
   void PollDamage(uint64_t now_ms);
   void UpdateDelivery();
   absl::Status CheckCanVouch(const Identity& caller, const OwedWrites& owed) const;
@@ -182,6 +182,7 @@ class Node : private Outbox {
   std::unique_ptr<SnapshotCalls> snapshot_calls_;
   std::unique_ptr<TraceCalls> traces_;
   std::unique_ptr<AdminServiceImpl> admin_service_;
+  std::unique_ptr<RescueServiceImpl> rescue_service_;
   std::unique_ptr<PeerLinks> links_;
   WitnessSecrets witness_secrets_;
   std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness, like the next member.

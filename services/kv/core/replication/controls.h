@@ -47,6 +47,10 @@ class PairControl {
   // These two take effect with the next group. Initially Authority::kShared and ExpiryDuty::kOwn.
   void SetAuthority(Authority authority) { parts_.authority = authority; }
   void SetExpiryDuty(ExpiryDuty duty) { expirer_.set_duty(duty); }
+  // For a heartbeat; see Membership::NoteUnreadable.
+  void NoteUnreadable(const ProcessId& sender, const Dialect& dialect) {
+    parts_.members.NoteUnreadable(sender, dialect);
+  }
   // While it is on, a provisional cluster id stays so, unless a member has a final one.
   void HoldClusterId(bool is_on) { parts_.holds_cluster_id = is_on; }
 
