@@ -55,10 +55,10 @@ class MemoryStorage::MomentCursor : public Cursor {
  private:
   // Moves to the next key in [start_, end_) that has a value at this moment, and takes it out of that range.
   void Advance() {
-    absl::ReaderMutexLock lock(&moment_->storage()->mutex_);
-    const Values& values = moment_->storage()->values_;
-    auto first = values.lower_bound(start_);
-    auto last = values.lower_bound(end_);
+    const MemoryStorage* const storage = moment_->storage();
+    absl::ReaderMutexLock lock(&storage->mutex_);
+    auto first = storage->values_.lower_bound(start_);
+    auto last = storage->values_.lower_bound(end_);
     while (first != last) {
       const auto next = order_ == Order::kAscending ? first++ : --last;
       const std::string* value = VisibleAt(moment_->sequence(), next->second);
@@ -180,6 +180,7 @@ const std::string* MemoryStorage::VisibleAt(uint64_t sequence, const std::vector
 }
 
 std::optional<std::string> MemoryStorage::GetAt(uint64_t sequence, Space space, absl::string_view key) const {
+  mutex_.AssertReaderHeld();
   const auto found = values_.find({static_cast<char>(space), std::string(key)});
   if (found == values_.end()) return std::nullopt;
   const std::string* value = VisibleAt(sequence, found->second);
