@@ -20,7 +20,7 @@ namespace {
 
 constexpr size_t kTextBytesMax = size_t{1} << 16;
 
-// Checks that a launch request forwards the program exactly as the manifest defines it.
+// Checks that a launch request carries the program exactly as the manifest defines it.
 void CheckProgram(const rpc::ProgramSpec& program) {
   FUZZ_CHECK(!program.command.empty() && !program.command[0].empty(),
              "accepted a manifest without a program");

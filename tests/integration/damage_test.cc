@@ -400,7 +400,7 @@ class RescueTest : public ::testing::TestWithParam<std::string> {
     const Finished finished = RunLamppostAt(node->address(), words);
     ASSERT_EQ(finished.exit_code, 0) << words[0] << ": " << finished.err;
   }
-  // Sets A's store aside before A can forward its writes, and lets A fill from B.
+  // Sets A's store aside before A can send its writes, and lets A fill from B.
   void Recover() {
     a_->Kill();
     ASSERT_OK(kv::WithLock(a_->data_directory(), kv::SetStoreAside));

@@ -1,5 +1,5 @@
 // Keeps the threads of a node busy at the same time, for ThreadSanitizer (--config=tsan): the driver with its
-// reader and flusher, the sessions and their scans. All of them use the hash memtable of a real store.
+// reader and fsync threads, the sessions and their scans. All of them use the hash memtable of a real store.
 //
 // No memtable becomes full here, because the sanitizer cannot see how RocksDB hands it to another thread.
 #include <algorithm>

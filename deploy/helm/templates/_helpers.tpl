@@ -77,7 +77,7 @@ app.kubernetes.io/managed-by: {{ (index . 0).Release.Service }}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{/* Prints a map as JSON. Null removes a default, but Helm can forward it to a dependency. */}}
+{{/* Prints a map as JSON. Null removes a default, but Helm can hand it to a dependency. */}}
 {{- define "lamppost.withoutNulls" -}}
 {{- $kept := dict }}
 {{- range $key, $value := . }}

@@ -112,8 +112,7 @@ class SnapshotCheck : private SnapshotSink {
   // The ids of the cluster's members when the snapshot was taken: all nodes that had written or had been
   // added, except for removed nodes.
   const std::set<std::string>& members() const { return members_; }
-  // The keys of the application: without those that had expired, and without the scripts and receipts of the
-  // Redis port.
+  // The keys of the application, without expired keys and the stored scripts of the Redis port.
   uint64_t visible_keys() const { return visible_keys_; }
   uint64_t records() const { return reader_.records(); }
   uint64_t bytes() const { return reader_.bytes(); }

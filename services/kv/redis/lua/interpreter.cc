@@ -152,7 +152,7 @@ bool SortedEntries::PushNext() {
   return true;
 }
 
-// Allocate forwards each request to Lua's own allocator, because LuaJIT cannot use the high addresses that
+// Allocate passes each request to Lua's own allocator, because LuaJIT cannot use the high addresses that
 // malloc returns on Arm.
 Interpreter::Interpreter() : state_(luaL_newstate()) {
   LAMPPOST_CHECK(state_ != nullptr, "Lua starts");

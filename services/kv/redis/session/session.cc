@@ -231,7 +231,7 @@ void Session::FillGaps(Job* job, std::string* reply) {
   *reply = std::move(filled.append(*reply, copied_bytes));
 }
 
-// Forwards the results of a job that has ended, and holds its reply. A message waits for all earlier writes,
+// Delivers the results of a job that has ended, and holds its reply. A message waits for all earlier writes,
 // because it may announce one. Its publisher waits as long, so that the held messages stay few.
 void Session::Finish(Context* context, uint64_t commit_number_max) {
   if (!context->publications.empty()) context->keys.AddAll();

@@ -83,7 +83,7 @@ void Wait(const SessionCall& call) {
   if (!timeout_ms) return call.reply.Error("ERR timeout is not an integer or out of range");
   if (*timeout_ms < 0) return call.reply.Error("ERR timeout is negative");
   if (call.is_in_exec) {
-    // As in Redis, it does not wait. The reply of the EXEC waits for the in-sync replicas anyway.
+    // As in Redis, it does not wait. The reply of the EXEC waits for the in-sync replica anyway.
     const size_t in_sync = call.hub.route().status().value_or(FailoverStatus()).in_sync.size();
     const bool is_on_disks = call.hub.options.driver->durability() == Durability::kSync;
     return call.reply.Integer(is_on_disks && in_sync > 0 ? static_cast<int64_t>(in_sync - 1) : 0);

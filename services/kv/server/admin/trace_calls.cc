@@ -183,7 +183,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   }
 
   // Sends the queued events, or an empty message after a quiet second.
-  void Fsync(uint64_t now_ms) {
+  void SendQueued(uint64_t now_ms) {
     {
       absl::MutexLock lock(&mutex_);
       const bool is_due = !queue_.empty() || now_ms >= last_message_ms_ + calls_->options_.quiet_ms_max;
@@ -202,7 +202,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
       absl::MutexLock lock(&mutex_);
       writing_ = false;
     }
-    Fsync(MonotonicMs());
+    SendQueued(MonotonicMs());
     lifecycle_.End();
   }
 
@@ -356,7 +356,7 @@ void TraceCalls::PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left
 }
 
 void TraceCalls::Poll(uint64_t now_ms) {
-  for (const auto& [raw, stream] : streams()) stream->Fsync(now_ms);
+  for (const auto& [raw, stream] : streams()) stream->SendQueued(now_ms);
 }
 
 void TraceCalls::Drain() {

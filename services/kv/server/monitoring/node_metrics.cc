@@ -283,7 +283,7 @@ void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
       "Rate to which RocksDB slows down writes; 0 if it does not.", facts.delayed_write_bytes_per_second);
 }
 
-void AddReplica(const ReplicatorFacts& replicator, MetricFamilies* families) {
+void AddReplicator(const ReplicatorFacts& replicator, MetricFamilies* families) {
   AddState(replicator.status, families);
   AddPeers(replicator, families);
   AddRepairs(replicator, families);
@@ -345,7 +345,7 @@ MetricFamilies NodeFamilies(const ReplicatorFacts* replicator, const ServerFacts
            replicator != nullptr ? 1 : 0);
   AddCommits(server, &families);
   AddQueues(server, &families);
-  if (replicator != nullptr) AddReplica(*replicator, &families);
+  if (replicator != nullptr) AddReplicator(*replicator, &families);
   return families;
 }
 
