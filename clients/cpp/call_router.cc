@@ -118,7 +118,7 @@ absl::StatusOr<CallRouter::Server> CallRouter::ServerWith(const std::string& sto
       return server;
     }
   }
-  // Not a refusal, which would make the command give up early.
+  // Returns UNAVAILABLE, because a refusal would make the command give up early.
   if (failure.ok()) {
     return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
                      "no server has the request store in which the call may have run any more");

@@ -62,8 +62,8 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     if (end.reach == Reach::kSent && !IsUnanswered(end.status)) quiet_at_ms_[node] = end_us / 1000 + kQuietMs;
 
     const Effect effect = EffectOf(spec.kind, end.reach, end.status);
-    // If a write is known to be done, later errors do not change that.
-    // Nor does a node that is down explain more than its peer has, or a witness more than any other address.
+    // Keeps the earlier status if it says more: the write is known to be done, the new error comes from a
+    // witness, or a node has reported an unknown outcome and the next one is down.
     const bool keeps_status =
         (call.attempts > 0 && worst == Effect::kDone && effect != Effect::kDone) ||
         (call.attempts > 0 && IsFromWitness(end.status)) ||
@@ -73,7 +73,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                           (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);
     const bool is_pair = is_bound || IsFromPair(end.status) ? IsPairAfter(end.status, node, deadline_ms)
                                                             : shape_ == Shape::kPair;
-    // A pair checks a condition only if no earlier attempt has taken effect, and then lets none take effect.
+    // If a condition fails at a pair, no earlier attempt has taken effect, and none can do so later.
     if (is_pair && ErrorReason(end.status) == reasons::kConditionFailed) worst = Effect::kNone;
 
     RetryDecision decision;

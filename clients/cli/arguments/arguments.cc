@@ -860,7 +860,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   if (arguments.verb == Verb::kLock) {
     if (const auto status = CheckLockArguments(&raw.lock); !status.ok()) return UsageError(status.message());
     arguments.lock = std::move(raw.lock.arguments);
-    // The holder must outlast the node of its host.
+    // Adds the peers, so that the holder keeps its lock if the node of this host fails.
     arguments.nodes.insert(arguments.nodes.end(), arguments.peers_of_host.begin(),
                            arguments.peers_of_host.end());
   }

@@ -246,7 +246,7 @@ namespace {
 
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 
-// More than a message and a node add to an element besides its key.
+// An upper bound for the bytes that a message and a node add to an element, besides its key.
 constexpr size_t kElementOverheadBytes = 16;
 
 size_t ElementCount(const kv::v1::WriteOperation& operation) {

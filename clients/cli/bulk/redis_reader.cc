@@ -24,7 +24,7 @@ namespace {
 
 // The replies of one pipeline. They fit into the buffer that Redis has for each client anyway.
 constexpr size_t kFetchBytesMax = size_t{16} << 10;
-// More than the protocol adds to a value with its expiries, and to an element.
+// Upper bounds for the bytes that the protocol adds to a value with its expiries, and to an element.
 constexpr size_t kKeyFramingBytes = 48;
 constexpr size_t kElementFramingBytes = 32;
 // A larger collection comes in parts of about this size.
@@ -32,7 +32,7 @@ constexpr size_t kPartBytes = size_t{64} << 10;
 constexpr size_t kPartElementsMax = 1000;
 // The elements that Redis visits for one pipeline, while its other clients wait.
 constexpr size_t kVisitedElementsMax = 10'000;
-// More than Redis needs for an element besides its bytes, even as the only one.
+// An upper bound for the memory that Redis adds to an element, even if it is the only one of its key.
 constexpr size_t kRedisOverheadBytesMax = size_t{16} << 10;
 // The expiry, the value, and the expiry again.
 constexpr size_t kCommandsPerFetch = 3;

@@ -25,7 +25,8 @@ bool Invites(const SetupRequest& request, const SetupPlan& plan) {
   return !request.joins && !plan.changes.self.is_witness();
 }
 
-// A pair replaces a node without its witness, and the witness at the same address without the other node.
+// Returns the other hosts at which the operator must run a command. A replacement never needs an unchanged
+// witness. It needs the other nodes only if the replaced server gets a new address.
 std::vector<Server> InvitedServers(const SetupRequest& request, const SetupPlan& plan) {
   if (!Invites(request, plan)) return {};
   const std::string replaced = request.replaced.substr(0, request.replaced.find('='));

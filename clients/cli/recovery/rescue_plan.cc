@@ -62,8 +62,9 @@ void RescuePlan::AddStored(const kv::ReadableEntry& entry) {
   if (version && IsLacked(*version)) chosen_.emplace(key, *std::move(version));
 }
 
-// A damaged store may not show its epoch. So the node counts as the confirming incarnation if it is the
-// newest that the store knows, and a new store of the writer's own node always does.
+// A damaged store may not show which incarnation has confirmed its writes. So the node counts as that
+// incarnation in two cases: it is the newest one of its node that the store knows, or it has the node id of
+// the store's owner.
 bool RescuePlan::KeepsUnconfirmed() const {
   const uint64_t known = store_->state().version_vector.NewestIncarnation(node_.origin.node_id);
   const bool is_other_node = node_.origin.node_id != store_->Owner().node_id;

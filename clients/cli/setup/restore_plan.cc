@@ -46,7 +46,7 @@ class RestorePlanner {
     return own_.ok() && peer_.ok() && own_->cluster_id == peer_->cluster_id;
   }
 
-  // A mere name can also be that of a daily backup.
+  // A file name without a folder may also name a daily backup.
   std::string BackupPath() {
     if (request_.backup.empty()) return host_->NewestBackup(node_.id);
     const bool is_daily = absl::c_linear_search(host_->List(kBackupFolder), request_.backup) &&

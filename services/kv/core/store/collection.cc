@@ -90,7 +90,8 @@ std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const s
   return collection;
 }
 
-// Only a second order needs the value. ValueOf finds the other values among the changes.
+// Copies the value only for an element that the index also orders by its value: a member of a sorted set, or
+// a group element. ValueOf finds all other values among the changes.
 void Collection::AddToIndex(const std::string& name, const Change& change) const {
   transaction_->NoteProgress(kStepsForASeek + name.size() / Transaction::kBytesInAStep);
   if (!transaction_->status().ok()) return;
@@ -230,7 +231,8 @@ bool Collection::Write(const std::string& name, bool existed, std::optional<Valu
   if (!delta) change.delta.reset();
   if (change.delta) change.delta->Add(*delta);
   if (indexes_changes_) AddToIndex(name, change);
-  // No other node can have this name.
+  // Suppose that one transaction pushes and pops an element of a list. No other node knows its name, so it
+  // needs no tombstone.
   if (!change.value && !change.existed && kind_ == Value::Kind::kList) changes_.erase(it);
   return existed;
 }

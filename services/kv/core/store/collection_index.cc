@@ -246,7 +246,7 @@ std::string CollectionIndex::StartGeneration() {
   return FirstTreeKey(std::exchange(generation_, generation_ + 2));
 }
 
-// Uses the odd generation below the present one.
+// Stores the entry in the odd generation below the present one, where no read finds it.
 absl::StatusOr<std::string> CollectionIndex::AddStale(absl::string_view name, uint64_t counter) {
   std::string tree_key = NaturalTreeKey(generation_ - 1, kind_, name);
   const absl::Status status =

@@ -268,7 +268,8 @@ void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) 
   Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
 }
 
-// Later versions of another type do not come here. The sweep reads their cutoff.
+// Once the key has another type, its later versions no longer update this collection. The sweep reads their
+// cutoff instead.
 void Collections::OnHeader(const std::string& key, std::optional<Value::Kind> kind_before,
                            const Version* after) {
   const bool is_header = after != nullptr && after->IsHeader();
@@ -305,7 +306,8 @@ void Collections::Recount(Loaded* collection, size_t* budget) {
   if (!collection->state.is_recounting) --state_->recounts;
 }
 
-// Elements can arrive before their header. Once the version vector covers them, the header has been here.
+// Elements can arrive before their header. Once the version vector covers them, their header has arrived,
+// too. If they still have none, they are dead.
 void Collections::EndOrphans(Loaded* collection) {
   const absl::StatusOr<const Version*> version = table_->Find(collection->key);
   if (!version.ok()) return;

@@ -130,7 +130,8 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   conflict.loser = *std::move(loser);
   conflict.winner = *std::move(winner);
   const bool is_by_timestamp = !conflict.field && !conflict.is_undone && !HasAmendments(conflict);
-  // An extended value can lose to the tombstone of its own base.
+  // The two timestamps may be equal: a value with an extended expiry can lose to the tombstone of its own
+  // base.
   if (is_by_timestamp && conflict.winner.timestamp < conflict.loser.timestamp)
     return DamagedRecord("conflict");
   return conflict;

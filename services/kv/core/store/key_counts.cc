@@ -14,7 +14,7 @@
 namespace lamppost::kv {
 namespace {
 
-// What the index does not tell about a value.
+// The facts about a value that the index of expiries lacks.
 struct ValueFacts {
   uint64_t extension_ms = 0;
   uint64_t value_bytes = 0;

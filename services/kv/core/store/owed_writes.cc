@@ -7,7 +7,7 @@
 
 namespace lamppost::kv {
 
-// A version vector also rises without writes, and the peer need not know of that.
+// A version vector also rises without writes. The peer need not have those counters, so only writes are owed.
 OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, const DataState& data,
                           bool is_pair) {
   OwedWrites owed;
@@ -22,7 +22,8 @@ OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, co
   return owed;
 }
 
-// A record does not tell its port. If the state does not know its origin, it gets one that no peer covers.
+// A record does not show whether its write was undoable, so the write counts as owed. If the state lacks its
+// origin, it gets an origin that no peer covers.
 void OwedWrites::AddLaterRecord(const DataState& state, absl::string_view key, absl::string_view record) {
   const absl::StatusOr<RecordView> view = ParseRecord(record);
   if (!view.ok() || IsSystemKey(key)) return;

@@ -34,7 +34,7 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   status.Update(CheckRequestId(proposal.request_id));
   if (!status.ok() || !proposal.is_retry || !proposal.request_id.empty() || proposal.MayRunTwice())
     return status;
-  // The code is one on which no client retries again.
+  // The code is UNKNOWN, because no client retries after that code.
   return MakeError(absl::StatusCode::kUnknown, reasons::kRequestIdMissing,
                    "cannot run this retry: an earlier attempt may have taken effect, and the write has no "
                    "request id; set request_id in each increment, load and write with a condition");

@@ -20,7 +20,7 @@ namespace {
 
 using Outcome = RequestRecord::Outcome;
 
-// The errors that the data decides.
+// An error that depends on the stored data, such as a failed condition.
 struct DecidedError {
   Outcome outcome;
   absl::StatusCode code;

@@ -286,7 +286,8 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
   for (size_t visits = 0; status_.ok() && (stored->Valid() || next != last); ++visits) {
     const bool is_known = next != last && (!stored->Valid() || next->first <= stored->key());
     const absl::string_view key = is_known ? absl::string_view(next->first) : stored->key();
-    // Another node could not continue at a key that was only looked up.
+    // A client may continue the scan at another node. So the scan never stops at an absent key that this
+    // transaction has only looked up.
     const bool is_position = !is_known || next->second.had_value || next->second.IsWritten();
     if (visits >= visits_max && is_position) return std::string(key);
     NoteProgress(kStepsForALookup);

@@ -92,7 +92,8 @@ absl::Status UndoLog::LoadUndo(const StoreReader& store) {
   return absl::OkStatus();
 }
 
-// The store reads a record as a whole, also when it looks for a neighbour.
+// Keeps the records small, because the store reads a whole record even when it only looks for a neighbouring
+// key.
 void UndoLog::AddEntry(EntryKind kind, absl::string_view key, uint64_t counter, absl::string_view version) {
   constexpr size_t kRecordBytes = size_t{240} << 10;
   if (staged_bytes_.empty() || staged_bytes_.back().size() >= kRecordBytes) {
@@ -138,7 +139,7 @@ void UndoLog::AddReceived(const std::string& key, const Version& version) {
   if (Contains(key) && !IsUndoing()) AddEntry(kReceived, key, 0, EncodeVersion(version));
 }
 
-// No key is empty.
+// The entry has an empty key, which no write can have.
 void UndoLog::AddOutcome(uint64_t counter) {
   AddEntry(kOutcome, "", counter, "");
   NoteWrite("", counter);

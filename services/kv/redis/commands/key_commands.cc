@@ -269,7 +269,7 @@ void RandomKey(const Call& call) {
     if (scan.key_count++ == *scan.skips) found = std::string(name);
     return !found;
   };
-  // match_count counts the passes.
+  // Here, match_count counts the passes over the database: from the previous result, and then from the start.
   for (; scan.match_count < 2 && !found; ++scan.match_count) {
     if (!ScanToEnd(call, call.database, visit) && !found) return;
   }

@@ -10,7 +10,7 @@
 namespace lamppost::kv::redis {
 namespace {
 
-// The count is that of this moment. The subscribers get the message after the job's commit.
+// Replies with the present number of subscribers, although they get the message only after the job's commit.
 template <Topic kTopic>
 void Publish(const Call& call) {
   constexpr size_t kBytesForAPublication = 128;

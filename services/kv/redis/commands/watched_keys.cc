@@ -48,7 +48,7 @@ void WatchedKeys::Watch::Add(std::string key, uint64_t now_unix_ms) {
 //
 // | it expires       | it is removed    | the watch is broken, because     |
 // | before the WATCH | at any time      | (it is not: the key was absent)  |
-// | after the WATCH  | before the EXEC  | the key has the mark of that     |
+// | after the WATCH  | before the EXEC  | the key is marked as expired     |
 // | after the WATCH  | later            | the transaction finds the value  |
 bool WatchedKeys::Watch::IsBroken(Transaction* transaction) const {
   if (open_commands_ > 0) return true;

@@ -79,7 +79,7 @@ class Matcher {
     PushBytes(state_, text_.substr(capture.begin, capture.size));
   }
 
-  // Returns their number, which is at least `count_min`.
+  // Returns the number of pushed captures, which is at least `count_min`.
   int PushCaptures(int count_min) const {
     const int count = std::max(capture_count_, count_min);
     luaL_checkstack(state_, count, "too many captures");

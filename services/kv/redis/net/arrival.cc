@@ -34,7 +34,7 @@ using boost::system::error_code;
 constexpr std::chrono::seconds kGreetingTime{10};
 static_assert(NextHop::kIdleTime < kGreetingTime, "the node that has opened an idle tunnel closes it first");
 static_assert(3 * security::TlsScreen::kChainBytesMax / 2 < kPreambleBytesMax, "a chain fits as PEM");
-// The pause between two attempts doubles from the first to the second of these. A new route ends it.
+// The pause between two attempts doubles from the minimum to the maximum. A new route ends the pause.
 constexpr uint64_t kRetryMinMs = 10;
 constexpr uint64_t kRetryMaxMs = 500;
 
@@ -206,7 +206,8 @@ class Arrival final : public Channel {
   void EndGreeting() {
     // The error for a member's client goes through the tunnel like any reply.
     if (inbound_.slot == nullptr) return AnswerMember(&Arrival::Refuse);
-    // Such a client need not send anything, or may begin with a command that blocks.
+    // Trusts a client with a valid certificate at once, because it may send nothing, or begin with a command
+    // that blocks.
     if (!inbound_.certificates.empty() && CheckCertificates().ok()) Trust();
     inbound_.is_for_sentinel ? Leave() : Proceed();
   }
@@ -218,7 +219,8 @@ class Arrival final : public Channel {
         .status();
   }
 
-  // The primary parses them on its clients' thread, so it gets only those of authenticated clients.
+  // Returns only certificates that authenticate the client. The primary parses them on the thread that serves
+  // its clients, so other certificates would let an attacker slow that thread down.
   std::string CertificatesToForward() const {
     if (inbound_.certificates.empty() || absl::IsUnauthenticated(CheckCertificates())) return "";
     return inbound_.certificates.Pem();

@@ -163,7 +163,8 @@ class Connection final : public Channel, public Session::Transport {
     }
     if (const absl::string_view bytes = session_.BeginWrite(); !bytes.empty()) {
       Write(bytes);
-      // A read begins with a system call, which can only succeed once the client has had time to react.
+      // Postpones the read. Its first system call would find nothing before the client has reacted to the
+      // reply.
       return Wake();
     }
     if (session_.output().IsHeld()) AwaitClearance();

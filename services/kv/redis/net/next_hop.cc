@@ -51,7 +51,7 @@ std::string CertifiedNode(ByteStream* stream, security::Gate* gate, const std::s
   return caller.ok() && caller->identity.kind == security::Identity::Kind::kNode ? caller->identity.name : "";
 }
 
-// NextHop::waiting_ owns it, and then its pending operations.
+// While an attempt waits, NextHop::waiting_ owns it. Once it runs, the handlers of its operations own it.
 class NextHop::Attempt : public std::enable_shared_from_this<Attempt> {
  public:
   Attempt(NextHop* hop, const Preamble& preamble, Done done)

@@ -152,7 +152,8 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
     job.gaps.clear();
     job.database = first_database;
     job.context.publications.clear();
-    // Other errors can depend on the data. After this one, nothing is ever confirmed.
+    // Other errors can depend on the data, so their replies wait for the keys. After a failed storage, no
+    // write is ever confirmed, so this reply must not wait.
     if (ErrorReason(result.status()) == reasons::kStorageFailed) job.context.keys = {};
     is_finished = true;
   }

@@ -120,7 +120,8 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
   return operations;
 }
 
-// The retries of the line may be paused.
+// Whether an earlier command waits in this line. If so, schedules the retries of the line, which may be
+// paused.
 bool BlockedClients::MustYield(const BlockedCommand& command, const LineName& name) {
   const auto line = lines_.find(name);
   if (line == lines_.end() || line->second.commands.begin()->first == command.arrival_) return false;
@@ -135,7 +136,7 @@ void BlockedClients::Join(const std::shared_ptr<BlockedCommand>& command) {
     command->lines_.emplace_back(std::move(key), block.kind);
     lines_[command->lines_.back()].commands.emplace(command->arrival_, command);
   }
-  // The clock has counted a part of the present millisecond already.
+  // Adds 1 ms, because a part of the present millisecond has already passed.
   command->until_ms_ = block.timeout_ms == 0 ? UINT64_MAX : MonotonicMs() + block.timeout_ms + 1;
   sessions_->Wake(command->client_);
 }

@@ -89,7 +89,7 @@ std::string WitnessLines(const WitnessStatus& witness) {
                       "\nlamppost_witness_problem:", witness.problem, "\n");
 }
 
-// The role is that of ROLE.
+// Reports the same role as the command ROLE.
 std::string ReplicationLines(const Hub& hub, bool is_refused) {
   const FailoverStatus status = hub.route().status().value_or(FailoverStatus());
   return absl::StrCat(is_refused ? "role:slave\nmaster_link_status:down" : "role:master",

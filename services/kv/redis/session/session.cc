@@ -52,8 +52,8 @@ void Session::EndInput() {
 }
 
 // Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
-// send nothing while they wait for a commit, so a read would be in vain. During a scan, or while a job
-// waits for its turn, it notices that the client is gone.
+// send nothing while they wait for a commit, so a read would be in vain. During a scan, or while a job waits
+// for its turn, the session reads on, to notice if the client has gone.
 bool Session::WantsInput() const {
   if (input_.has_ended()) return false;
   if (phase_ != Phase::kOpen) return phase_ == Phase::kFailing;
@@ -109,7 +109,7 @@ size_t Session::RunInTurn() {
   return commands;
 }
 
-// Returns their number.
+// Returns the number of commands that it has run.
 size_t Session::RunCommands() {
   TimeSlice slice;
   size_t commands = 0;

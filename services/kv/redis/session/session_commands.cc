@@ -114,7 +114,8 @@ bool MayContinueAt(const SessionCall& call, size_t word) {
   return call.next_word == 0;
 }
 
-// Patterns take no turns, so that no other client gets their room. There are few of them.
+// Subscribes to all patterns in one slice. Otherwise another client could take their room after the check. A
+// command has few patterns.
 template <Topic kTopic>
 void Subscribe(const SessionCall& call) {
   if (call.next_word == 0) {
