@@ -56,7 +56,7 @@ class Sink final : public rpc::RunSink {
   }
   rpc::RunResult Wait() {
     absl::MutexLock lock(&mu_);
-    const auto has_ended = [this] { return result_.has_value(); };
+    const auto has_ended = [this]() ABSL_SHARED_LOCKS_REQUIRED(mu_) { return result_.has_value(); };
     FUZZ_CHECK(mu_.AwaitWithTimeout(absl::Condition(&has_ended), absl::Seconds(15)),
                "a run did not end within 15 s");
     return *result_;
