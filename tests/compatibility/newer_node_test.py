@@ -21,13 +21,19 @@ MESSAGES = set(re.findall(r"(?m)^message (\w+)", PROTO))
 ENUMS = re.findall(r"(?m)^enum (\w+)", PROTO) + ["SyncRefusal"]
 ENUMS_OF_WRITES = {"VersionKind", "RequestOutcome"}  # Only a primary sends these.
 # A node that took its peer for dead would serve after the timeout of 2 s and this wait.
-WAIT = "--failover-wait", "500ms"
-WATCH_S = 3.5
+WAIT = "--failover-wait", "2s"
+WATCH_S = 5
 KV = "lamppost.kv.v1.KvService/"
 
 
 def health_of(node):
     return " ".join(node.cli("health", exit_codes=VERDICTS[1:]).split())
+
+
+def wait_until_protected(*nodes):
+    """Waits until the nodes are in sync, and their witness, if they have one, names both."""
+    wait_until_in_sync(*nodes)
+    wait_for("the record", lambda: not any(node.pair_status().get("witness", {}).get("problem") for node in nodes))
 
 
 def send_news(newer, word):
@@ -43,7 +49,7 @@ class NewerNodeTest(ServerTest):
             a.options += ["--peers", b.address]
             b.options += ["--peers", a.address]
             start(a, b)
-            wait_until_in_sync(a, b)
+            wait_until_protected(a, b)
             yield a, b
 
     def start_witness(self):
@@ -77,7 +83,7 @@ class NewerNodeTest(ServerTest):
             a.data.rename(a.folder / "former")
             start(a)
             wait_until_converged([a, b])
-            wait_for("the record to name both", lambda: not a.pair_status()["witness"].get("problem"))
+            wait_until_protected(a, b)
             self.assertIn(",more A/", witness.cli("scan", "lamppost/witness/"))
             b.kill()
             wait_until_in_sync(a)
@@ -123,10 +129,9 @@ class NewerNodeTest(ServerTest):
     def test_a_distant_record_grants_nothing_until_a_force(self):
         witness = self.start_witness()
         with self.pair("--witness", witness.address) as (a, b):
-            wait_for("the record to name both", lambda: not a.pair_status()["witness"].get("problem"))
+            key = "lamppost/witness/" + a.post(KV + "Status")["clusterId"]
             a.kill()
             b.kill()
-            key = "lamppost/witness/" + witness.post(KV + "Status")["witnessedClusterIds"][0]
             found = witness.post(KV + "Get", key=key)
             distant = {"text": "v98-99 " + found["value"]["text"].partition(" ")[2]}
             self.assertNotIn("code", witness.post(KV + "Put", key=key, value=distant,
