@@ -26,10 +26,6 @@ WATCH_S = 5
 KV = "lamppost.kv.v1.KvService/"
 
 
-def health_of(node):
-    return " ".join(node.cli("health", exit_codes=VERDICTS[1:]).split())
-
-
 def wait_until_protected(*nodes):
     """Waits until the nodes are in sync, and their witness, if they have one, names both."""
     wait_until_in_sync(*nodes)
@@ -102,8 +98,7 @@ class NewerNodeTest(ServerTest):
                 primary, other = (b, a) if is_newer_primary else (a, b)
                 make_primary(primary, [a, b])
                 send_news(b, enum)
-                primary.cli("put", "key", "value")
-                primary.cli("put", "key", "again", "--if-absent", "--request-id", "declined", exit_codes=(6,))
+                primary.cli("set", "add", "key", "member", "--request-id", "with-a-result")
                 wait_for("the warning", lambda enum=enum: f"sends the unknown {enum} 99; upgrade this node" in a.log())
                 self.assert_only_primary(primary, other)
 
@@ -119,7 +114,8 @@ class NewerNodeTest(ServerTest):
                 other.start()
                 wait_for("the warnings", lambda: all("cannot work with" in node.log() for node in (a, b)))
                 self.assert_only_primary(primary, other)
-                self.assertRegex(health_of(a), "too new: it needs at least protocol version .* Run the same release")
+                self.assertRegex(a.cli("health", exit_codes=VERDICTS[1:]), "too new: .*; upgrade this node")
+                self.assertIn("Run the same release", a.cli("-o", "json", "health", exit_codes=VERDICTS[1:]))
                 with self.assertRaisesRegex(AssertionError, "still answers"):
                     other.cli("hand-over", "--force", other.id, "--yes")
                 send_news(b, "")
@@ -138,7 +134,7 @@ class NewerNodeTest(ServerTest):
                                                   condition={"version": found["version"]}))
             a.start()
             wait_for("the refusal", lambda: re.search("may not serve clients.*incompatible release", a.log()))
-            self.assertIn("a record from an incompatible release", health_of(a))
+            self.assertIn("a record from an incompatible release", a.cli("health", exit_codes=VERDICTS[1:]))
             self.assertEqual(witness.post(KV + "Get", key=key)["value"], distant)
             a.cli("hand-over", "--force", "A", "--yes")
             self.assertEqual(a.call("INCR", "id"), 1)

@@ -172,6 +172,8 @@ bool WaitsForPrimary(const kv::v1::StatusResponse& status) {
 std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
   const kv::v1::WitnessStatus& witness = status.pair().witness();
   if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
+  if (absl::StrContains(witness.problem(), "a record from an incompatible release"))
+    return "the witness has a record from an incompatible release";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
   if (witness.named(0) == kv::kRestoredPair) return "its peer has restored a backup";
