@@ -12,9 +12,14 @@ void DecisionsHaveCauses::OnStarted(NodeIndex node) {
   for (NodeIndex other = 0; other < facts().size(); ++other) contacts_[{node, other}] = {now_ms, now_ms};
 }
 
-// A node ignores the answers of a member that was removed.
+// A node ignores the answers of a member that was removed, or is incompatible.
 void DecisionsHaveCauses::OnAnswerTaken(NodeIndex node, NodeIndex from) {
-  if (facts().WasAlwaysMember(from)) contacts_[{node, from}].arrived_ms = facts().node(node).NodeMs();
+  const auto is_incompatible = [&](const kv::Peer& peer) {
+    return peer.node_id() == NodeId(from) && peer.incompatibility();
+  };
+  if (facts().WasAlwaysMember(from) &&
+      std::ranges::none_of(facts().node(node).replicator().peers(), is_incompatible))
+    contacts_[{node, from}].arrived_ms = facts().node(node).NodeMs();
 }
 
 void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const Contact& contact) {
