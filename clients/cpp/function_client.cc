@@ -15,6 +15,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/common/host.h"
 
 namespace lamppost::client {
 namespace {
@@ -29,12 +30,6 @@ uint64_t WallMs() {
   return static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(now).count());
 }
 
-uint64_t Random64() {
-  std::random_device device;  // The kernel's random generator on Linux.
-  const uint64_t high = device();
-  return high << 32 | device();
-}
-
 void PutBigEndian(uint64_t value, size_t bytes, uint8_t* to) {
   for (size_t i = 0; i < bytes; ++i) to[i] = static_cast<uint8_t>(value >> (8 * (bytes - 1 - i)));
 }
@@ -42,7 +37,7 @@ void PutBigEndian(uint64_t value, size_t bytes, uint8_t* to) {
 }  // namespace
 
 UuidV7Minter::UuidV7Minter(std::function<uint64_t()> wall_ms, std::function<uint64_t()> random)
-    : wall_ms_(wall_ms ? std::move(wall_ms) : WallMs), random_(random ? std::move(random) : Random64) {}
+    : wall_ms_(wall_ms ? std::move(wall_ms) : WallMs), random_(random ? std::move(random) : RandomNumber) {}
 
 rpc::RequestId UuidV7Minter::Mint() {
   std::lock_guard<std::mutex> lock(mutex_);

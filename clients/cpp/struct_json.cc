@@ -8,6 +8,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/common/struct_from_json.h"
 
 namespace lamppost::client {
 namespace {
@@ -23,30 +24,6 @@ absl::Status NotUtf8() {
 absl::Status TooDeep() {
   return InvalidInput(reasons::kJsonTooDeep,
                       absl::StrCat("JSON is nested more than ", rpc::kJsonDepthMax, " levels deep"));
-}
-
-void Fill(const Json& object, Struct* value);
-
-// Fills in an empty value. The caller has checked the depth.
-void Fill(const Json& json, Value* value) {
-  if (json.is_number()) {
-    value->set_number_value(json.get<double>());
-  } else if (json.is_boolean()) {
-    value->set_bool_value(json.get<bool>());
-  } else if (json.is_string()) {
-    value->set_string_value(json.get_ref<const std::string&>());
-  } else if (json.is_object()) {
-    Fill(json, value->mutable_struct_value());
-  } else if (json.is_array()) {
-    google::protobuf::ListValue* const list = value->mutable_list_value();
-    for (const Json& element : json) Fill(element, list->add_values());
-  } else {
-    value->set_null_value(google::protobuf::NULL_VALUE);
-  }
-}
-
-void Fill(const Json& object, Struct* value) {
-  for (const auto& [name, member] : object.items()) Fill(member, &(*value->mutable_fields())[name]);
 }
 
 absl::Status CheckStructAt(const Struct& value, size_t depth);
@@ -116,7 +93,7 @@ absl::StatusOr<Struct> StructFromJson(const Json& json) {
   if (rpc::DepthOf(json) > rpc::kJsonDepthMax) return TooDeep();
   if (!rpc::IsExact(json)) return CheckIntegers(json.dump(-1, ' ', false, Json::error_handler_t::replace));
   Struct value;
-  Fill(json, &value);
+  FillStruct(json, &value);
   if (absl::Status status = CheckStruct(value); !status.ok()) return status;
   return value;
 }

@@ -24,12 +24,7 @@ struct MessageId {
   uint64_t counter = 0;  // The sender's Lamport counter when it sent the message.
   uint64_t serial = 0;   // Tells messages apart if the sender has lost its disk and repeats counters.
 
-  bool operator<(const MessageId& other) const {
-    return std::tie(from, to, counter, serial) < std::tie(other.from, other.to, other.counter, other.serial);
-  }
-  bool operator==(const MessageId& other) const {
-    return std::tie(from, to, counter, serial) == std::tie(other.from, other.to, other.counter, other.serial);
-  }
+  auto operator<=>(const MessageId&) const = default;
 };
 
 struct Event {

@@ -139,7 +139,6 @@ struct Origin {
   friend bool operator==(const Origin& a, const Origin& b) {
     return a.incarnation == b.incarnation && a.node_id == b.node_id;
   }
-  friend bool operator!=(const Origin& a, const Origin& b) { return !(a == b); }
   friend bool operator<(const Origin& a, const Origin& b) {
     const int by_name = a.node_id.compare(b.node_id);
     return by_name != 0 ? by_name < 0 : a.incarnation < b.incarnation;
@@ -159,10 +158,7 @@ struct Timestamp {
   uint64_t counter = 0;
   Origin origin;
 
-  friend bool operator==(const Timestamp& a, const Timestamp& b) {
-    return a.counter == b.counter && a.origin == b.origin;
-  }
-  friend bool operator!=(const Timestamp& a, const Timestamp& b) { return !(a == b); }
+  friend bool operator==(const Timestamp&, const Timestamp&) = default;
   friend bool operator<(const Timestamp& a, const Timestamp& b) {
     return a.counter != b.counter ? a.counter < b.counter : a.origin < b.origin;
   }

@@ -1,9 +1,11 @@
-// The clocks, the random numbers and the name of this machine. Thread-safe. Pure code gets them as inputs.
+// The clocks, random numbers, name and files of this machine. Thread-safe. Pure code gets them as inputs.
 #ifndef LAMPPOST_SERVICES_COMMON_HOST_H_
 #define LAMPPOST_SERVICES_COMMON_HOST_H_
 
 #include <cstdint>
 #include <string>
+
+#include "absl/strings/string_view.h"
 
 namespace lamppost {
 
@@ -21,6 +23,9 @@ uint64_t RandomNumber();
 std::string RandomName();  // 32 hexadecimal digits.
 
 std::string HostName();  // Empty if it is unknown.
+
+// Writes all bytes to a blocking descriptor, or returns false and sets errno. Safe in a signal handler.
+bool WriteAll(int fd, absl::string_view bytes);
 
 }  // namespace lamppost
 

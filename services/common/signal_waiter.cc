@@ -71,9 +71,8 @@ SignalWaiter::Woken SignalWaiter::WaitOrWake(int timeout_ms) {
 }
 
 void SignalWaiter::Wake() {
-  const uint64_t one = 1;
   // Fails only if the counter is full, and then Wait has already been woken.
-  [[maybe_unused]] const ssize_t written = write(wake_fd_, &one, sizeof(one));
+  eventfd_write(wake_fd_, 1);
 }
 
 }  // namespace lamppost

@@ -32,11 +32,9 @@ struct Identity {
   // "node A".
   std::string Text() const;
   std::string Uri() const;
-};
 
-inline bool operator==(const Identity& a, const Identity& b) {
-  return a.kind == b.kind && a.name == b.name;
-}
+  friend bool operator==(const Identity&, const Identity&) = default;
+};
 
 // The reverse of Uri. INVALID_ARGUMENT (BAD_IDENTITY) for anything else.
 absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri);

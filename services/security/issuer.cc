@@ -74,12 +74,7 @@ absl::Status ReplaceFile(const std::string& path, absl::string_view text, mode_t
   unlink(fresh.c_str());
   const int fd = open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
   if (fd < 0) return CannotWrite(path);
-  absl::Status status;
-  while (status.ok() && !text.empty()) {
-    const ssize_t written = write(fd, text.data(), text.size());
-    if (written < 0 && errno != EINTR) status = CannotWrite(path);
-    if (written > 0) text.remove_prefix(static_cast<size_t>(written));
-  }
+  absl::Status status = WriteAll(fd, text) ? absl::OkStatus() : CannotWrite(path);
   if (close(fd) != 0) status.Update(CannotWrite(path));
   if (status.ok() && rename(fresh.c_str(), path.c_str()) != 0) return CannotWrite(path);
   return status;

@@ -10,6 +10,12 @@ void PutBigEndian64(uint64_t number, std::string* out) {
   out->append(bytes, sizeof(bytes));
 }
 
+std::string BigEndian(uint64_t number) {
+  std::string bytes;
+  PutBigEndian64(number, &bytes);
+  return bytes;
+}
+
 void PutString(absl::string_view text, std::string* out) {
   PutVarint(text.size(), out);
   out->append(text.data(), text.size());

@@ -16,6 +16,7 @@ inline void PutVarint(uint64_t number, std::string* out) {
   out->push_back(static_cast<char>(number));
 }
 void PutBigEndian64(uint64_t number, std::string* out);
+std::string BigEndian(uint64_t number);
 void PutString(absl::string_view text, std::string* out);
 void PutOrigin(const Origin& origin, std::string* out);
 

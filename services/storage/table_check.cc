@@ -19,15 +19,10 @@
 #include "rocksdb/status.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/host.h"
 
 namespace lamppost::kv {
 namespace {
-
-int64_t NowUs() {
-  return std::chrono::duration_cast<std::chrono::microseconds>(
-             std::chrono::steady_clock::now().time_since_epoch())
-      .count();
-}
 
 class PacedFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
  public:
@@ -88,7 +83,7 @@ absl::Status FromCheck(const rocksdb::Status& status, const std::string& path, c
 bool Pace::Take(uint64_t bytes) {
   absl::MutexLock lock(&mutex_);
   if (stopped_ || bytes_per_second_ == 0) return !stopped_;
-  const int64_t now_us = NowUs();
+  const int64_t now_us = MonotonicUs();
   free_at_us_ = std::max(free_at_us_, now_us);
   const int64_t wait_us = free_at_us_ - now_us;
   free_at_us_ += static_cast<int64_t>(bytes * 1'000'000 / bytes_per_second_);

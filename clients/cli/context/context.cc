@@ -17,6 +17,7 @@
 #include "services/common/reasons.h"
 #include "services/security/secret.h"
 #include "services/security/tls.h"
+#include "services/common/host.h"
 
 namespace lamppost::cli {
 namespace {
@@ -314,15 +315,7 @@ void InterruptNotice::Handle(int) {
   // This function may only call async-signal-safe functions.
   const InterruptNotice* notice = armed_notice.exchange(nullptr);
   if (notice == nullptr) return;  // Another signal is already ending the process.
-  const char* next = notice->text_.data();
-  size_t left = notice->text_.size();
-  while (left > 0) {
-    const ssize_t written = write(STDERR_FILENO, next, left);
-    if (written < 0 && errno == EINTR) continue;
-    if (written <= 0) break;
-    next += written;
-    left -= static_cast<size_t>(written);
-  }
+  WriteAll(STDERR_FILENO, notice->text_);
   _exit(notice->exit_code_);
 }
 

@@ -358,8 +358,7 @@ absl::StatusOr<size_t> LiveInput::Read(char* buffer, size_t bytes_max) {
 }
 
 void LiveInput::Stop() {
-  const uint64_t one = 1;
-  [[maybe_unused]] const ssize_t written = write(stop_fd_, &one, sizeof(one));
+  eventfd_write(stop_fd_, 1);
 }
 
 LineReader::LineReader(std::istream* in, size_t line_bytes_max)

@@ -33,6 +33,7 @@
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 #include "services/common/text.h"
+#include "services/common/host.h"
 
 namespace lamppost::cli {
 namespace {
@@ -265,14 +266,7 @@ class InputFile {
   InputFile& operator=(const InputFile&) = delete;
 
   bool Fill(const std::string& bytes) {
-    if (fd_ < 0) return false;
-    for (size_t done = 0; done < bytes.size();) {
-      const ssize_t count = write(fd_, bytes.data() + done, bytes.size() - done);
-      if (count < 0 && errno == EINTR) continue;
-      if (count <= 0) return false;
-      done += static_cast<size_t>(count);
-    }
-    return lseek(fd_, 0, SEEK_SET) == 0;
+    return fd_ >= 0 && WriteAll(fd_, bytes) && lseek(fd_, 0, SEEK_SET) == 0;
   }
   int fd() const { return fd_; }
 

@@ -25,6 +25,7 @@
 #include "services/security/access.h"
 #include "services/security/certificate.h"
 #include "services/security/tls.h"
+#include "services/common/host.h"
 
 namespace lamppost::cli {
 
@@ -67,13 +68,7 @@ absl::Status NotWritten(const std::string& path) {
 absl::Status WriteFile(const std::string& path, absl::string_view text, int flags, mode_t mode) {
   const int fd = open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | flags, mode);
   if (fd < 0) return NotWritten(path);
-  absl::Status status;
-  while (status.ok() && !text.empty()) {
-    const ssize_t written = write(fd, text.data(), text.size());
-    if (written < 0 && errno != EINTR) status = NotWritten(path);
-    if (written > 0) text.remove_prefix(static_cast<size_t>(written));
-  }
-  if (status.ok() && fsync(fd) != 0) status = NotWritten(path);
+  const absl::Status status = WriteAll(fd, text) && fsync(fd) == 0 ? absl::OkStatus() : NotWritten(path);
   close(fd);
   return status;
 }

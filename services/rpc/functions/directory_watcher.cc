@@ -54,8 +54,7 @@ DirectoryWatcher::~DirectoryWatcher() {
 
 void DirectoryWatcher::Stop() {
   if (!thread_.joinable()) return;
-  const uint64_t one = 1;
-  [[maybe_unused]] const ssize_t written = write(stop_fd_, &one, sizeof(one));
+  eventfd_write(stop_fd_, 1);
   thread_.join();
 }
 

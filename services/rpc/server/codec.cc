@@ -13,6 +13,7 @@
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
 #include "services/rpc/core/registry.h"
+#include "services/common/struct_from_json.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -79,32 +80,6 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
       break;
   }
   return InvalidInput(reasons::kParamsNotJson, "params contain a value without a kind");
-}
-
-void Write(const Json& value, size_t depth_left, pb::Value* message);
-
-void WriteObject(const Json& object, size_t depth_left, pb::Struct* message) {
-  if (depth_left == 0) return;
-  for (const auto& [name, value] : object.items()) {
-    Write(value, depth_left - 1, &(*message->mutable_fields())[name]);
-  }
-}
-
-void Write(const Json& value, size_t depth_left, pb::Value* message) {
-  if (value.is_string()) {
-    message->set_string_value(value.get_ref<const std::string&>());
-  } else if (value.is_boolean()) {
-    message->set_bool_value(value.get<bool>());
-  } else if (value.is_number()) {
-    message->set_number_value(value.get<double>());
-  } else if (value.is_object() && depth_left > 0) {
-    WriteObject(value, depth_left, message->mutable_struct_value());
-  } else if (value.is_array() && depth_left > 0) {
-    pb::ListValue* const list = message->mutable_list_value();
-    for (const Json& element : value) Write(element, depth_left - 1, list->add_values());
-  } else {
-    message->set_null_value(pb::NULL_VALUE);
-  }
 }
 
 // Returns the text as a stored record would, so that first and repeated answers are equal.
@@ -178,11 +153,11 @@ absl::StatusOr<Json> ParamsFromProto(const pb::Struct& params) {
 }
 
 void ToProto(const Json& value, pb::Value* message) {
-  Write(value, kJsonDepthMax, message);
+  FillValue(value, message, kJsonDepthMax);
 }
 
 void ToProto(const Json& object, pb::Struct* message) {
-  if (object.is_object()) WriteObject(object, kJsonDepthMax, message);
+  if (object.is_object()) FillStruct(object, message, kJsonDepthMax);
 }
 
 absl::Status ToProto(const Outcome& outcome, v1::Outcome* message) {

@@ -13,6 +13,7 @@
 #include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
 #include "services/storage/data_directory.h"
+#include "services/common/host.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -33,12 +34,7 @@ absl::Status PermanentFailure(absl::string_view verb, const std::string& path, i
 
 // Returns 0 or an error number.
 int WriteAndSync(int fd, absl::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t written = write(fd, bytes.data(), bytes.size());
-    if (written < 0) return errno;
-    bytes.remove_prefix(static_cast<size_t>(written));
-  }
-  return fdatasync(fd) == 0 ? 0 : errno;
+  return WriteAll(fd, bytes) && fdatasync(fd) == 0 ? 0 : errno;
 }
 
 // Returns 0 or an error number.

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/struct_from_json.h"
 
 namespace lamppost {
 namespace {
@@ -105,29 +106,6 @@ class LargeIntegerSearch final : public nlohmann::json_sax<SortedJson> {
   size_t depth_ = 0;  // Of objects.
   bool is_inside_ = false;
 };
-
-void FillValue(const SortedJson& json, google::protobuf::Value* value);
-
-void FillStruct(const SortedJson& object, google::protobuf::Struct* message) {
-  for (const auto& [name, member] : object.items()) FillValue(member, &(*message->mutable_fields())[name]);
-}
-
-void FillValue(const SortedJson& json, google::protobuf::Value* value) {
-  if (json.is_number()) {
-    value->set_number_value(json.get<double>());
-  } else if (json.is_boolean()) {
-    value->set_bool_value(json.get<bool>());
-  } else if (json.is_string()) {
-    value->set_string_value(json.get_ref<const std::string&>());
-  } else if (json.is_object()) {
-    FillStruct(json, value->mutable_struct_value());
-  } else if (json.is_array()) {
-    google::protobuf::ListValue* const list = value->mutable_list_value();
-    for (const SortedJson& element : json) FillValue(element, list->add_values());
-  } else {
-    value->set_null_value(google::protobuf::NULL_VALUE);
-  }
-}
 
 // Removes the fields of the type Struct from the request, and returns them in the wire format. Requests have
 // no Struct below their top level. text: that of the request.

@@ -217,9 +217,7 @@ void Listener::Start(Acceptors acceptors) {
 
 void Listener::Stop() {
   if (!thread_.joinable()) return;
-  const uint64_t one = 1;
-  while (write(stop_fd_, &one, sizeof(one)) < 0 && errno == EINTR) {
-  }
+  eventfd_write(stop_fd_, 1);
   thread_.join();
   // Disconnects clients instead of letting them wait.
   for (const int fd : listeners_) shutdown(fd, SHUT_RDWR);

@@ -45,9 +45,7 @@ struct ProcessId {
   std::string node_id;
   uint64_t boot_id = 0;
 
-  friend bool operator==(const ProcessId& a, const ProcessId& b) {
-    return a.boot_id == b.boot_id && a.node_id == b.node_id;
-  }
+  friend bool operator==(const ProcessId&, const ProcessId&) = default;
   friend bool operator<(const ProcessId& a, const ProcessId& b) {
     return std::tie(a.node_id, a.boot_id) < std::tie(b.node_id, b.boot_id);
   }

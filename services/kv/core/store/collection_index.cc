@@ -25,12 +25,6 @@ constexpr uint64_t kSignBit = uint64_t{1} << 63;
 // In an entry's value, the byte behind the counter is the kind of the copied bytes, or this.
 constexpr uint8_t kNotCopied = 2;
 
-std::string BigEndian(uint64_t number) {
-  std::string bytes;
-  PutBigEndian64(number, &bytes);
-  return bytes;
-}
-
 // The results sort as the scores do.
 uint64_t SortableBits(double score) {
   const auto bits = absl::bit_cast<uint64_t>(score == 0 ? 0.0 : score);

@@ -315,9 +315,7 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
 }
 
 std::string FirstTombstoneListKey(uint64_t counter) {
-  std::string out;
-  PutBigEndian64(counter, &out);
-  return out;
+  return BigEndian(counter);
 }
 
 std::string EncodeTombstoneListKey(uint64_t counter, bool has_elements, uint64_t number) {

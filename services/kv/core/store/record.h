@@ -167,9 +167,7 @@ struct MemberRecord {
   // Data directories created in this or an earlier incarnation are barred from the cluster; 0: none are.
   uint64_t barred_birth = 0;
 
-  friend bool operator==(const MemberRecord& a, const MemberRecord& b) {
-    return a.state == b.state && a.address == b.address && a.barred_birth == b.barred_birth;
-  }
+  friend bool operator==(const MemberRecord&, const MemberRecord&) = default;
 };
 
 // The result of a write with a request id.

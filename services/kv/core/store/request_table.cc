@@ -57,12 +57,6 @@ absl::Status RepeatError(const RequestRecord& record, absl::Span<const Operation
   return names_key ? WithMetadata(status, "key", failed->key) : status;
 }
 
-std::string NumberKey(uint64_t number) {
-  std::string key;
-  PutBigEndian64(number, &key);
-  return key;
-}
-
 void PutEffect(const Value* value, std::optional<int64_t> delta, std::string* effect) {
   if (delta) absl::StrAppend(effect, "+", *delta, ";");
   effect->push_back(value ? static_cast<char>(value->kind) : '-');
@@ -173,9 +167,9 @@ void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
     // The sum of a field arrives with its element, right behind the header.
     if (held.sum || !request.sum || held.version != request.version) return;
     held.sum = request.sum;
-    return batch->Put(Space::kRequests, NumberKey(number), EncodeRequest(held));
+    return batch->Put(Space::kRequests, BigEndian(number), EncodeRequest(held));
   }
-  batch->Put(Space::kRequests, NumberKey(next_number_), EncodeRequest(request));
+  batch->Put(Space::kRequests, BigEndian(next_number_), EncodeRequest(request));
   Queue& queue = QueueOf(request);
   queue.emplace_hint(queue.end(), next_number_, request.tag.id);
   ++next_number_;
@@ -215,7 +209,7 @@ void RequestTable::Drop(const Entry& entry, WriteBatch* batch) {
 }
 
 RequestTable::Queue::iterator RequestTable::Drop(Queue* queue, Queue::iterator position, WriteBatch* batch) {
-  batch->Remove(Space::kRequests, NumberKey(position->first));
+  batch->Remove(Space::kRequests, BigEndian(position->first));
   by_id_.erase(position->second);
   return queue->erase(position);
 }

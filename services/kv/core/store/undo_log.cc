@@ -43,9 +43,7 @@ UndoEffect EffectOnUndo(const UndoEntry& entry, uint64_t counter) {
 }
 
 std::string UndoKey(uint64_t number) {
-  std::string key(kUndoKeyPrefix);
-  PutBigEndian64(number, &key);
-  return key;
+  return std::string(kUndoKeyPrefix) + BigEndian(number);
 }
 
 }  // namespace

@@ -26,7 +26,6 @@ struct Hash128 {
   uint64_t low = 0;
 
   friend bool operator==(const Hash128& a, const Hash128& b) { return a.high == b.high && a.low == b.low; }
-  friend bool operator!=(const Hash128& a, const Hash128& b) { return !(a == b); }
 };
 
 Hash128 Add(const Hash128& a, const Hash128& b);

@@ -149,15 +149,13 @@ absl::string_view OwnerOf(absl::string_view stored_key) {
 // The start of the node id orders events with the same counter, and the hash tells all origins apart.
 ListNames::ListNames(const Timestamp& event) {
   const std::string& node_id = event.origin.node_id;
-  std::string hash;
-  PutBigEndian64(XXH3_64bits_withSeed(node_id.data(), node_id.size(), event.origin.incarnation), &hash);
+  const std::string hash = BigEndian(XXH3_64bits_withSeed(node_id.data(), node_id.size(), event.origin.incarnation));
   PutBigEndian64(event.counter, &event_);
   absl::StrAppend(&event_, (node_id + std::string(4, '\0')).substr(0, 4), hash.substr(0, 4));
 }
 
 std::string ListNames::Step(bool is_left) {
-  std::string ordinal;
-  PutBigEndian64(steps_++, &ordinal);
+  const std::string ordinal = BigEndian(steps_++);
   std::string step = absl::StrCat("\xff", event_, ordinal.substr(4));
   if (is_left) absl::c_transform(step, step.begin(), [](char byte) { return static_cast<char>(~byte); });
   return step;

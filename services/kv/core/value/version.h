@@ -87,9 +87,7 @@ struct RequestTag {
   enum class Before : uint8_t { kAbsent = 0, kPresent = 1 };
   Before before = Before::kAbsent;
 
-  friend bool operator==(const RequestTag& a, const RequestTag& b) {
-    return a.id == b.id && a.fingerprint == b.fingerprint && a.before == b.before;
-  }
+  friend bool operator==(const RequestTag&, const RequestTag&) = default;
 };
 
 // How a version arrived at the node that stores it. It is not part of the version, and is not replicated.

@@ -51,7 +51,6 @@ class VersionVector {
   std::vector<Entry>::const_iterator end() const { return entries_.end(); }
 
   friend bool operator==(const VersionVector& a, const VersionVector& b) { return a.entries_ == b.entries_; }
-  friend bool operator!=(const VersionVector& a, const VersionVector& b) { return !(a == b); }
 
  private:
   std::vector<Entry> entries_;  // By origin. Short: one entry for each recent incarnation of each member.
