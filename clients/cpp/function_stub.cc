@@ -4,8 +4,6 @@
 #include <grpcpp/client_context.h>
 
 #include <algorithm>
-#include <chrono>
-#include <cstddef>
 #include <memory>
 #include <string>
 #include <utility>

@@ -28,7 +28,6 @@
 #include <thread>
 
 #include "absl/status/status.h"
-#include "absl/strings/string_view.h"
 #include "clients/cpp/client.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 

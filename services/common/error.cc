@@ -1,7 +1,5 @@
 #include "services/common/error.h"
 
-#include <utility>
-
 #include "absl/strings/cord.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"

@@ -12,7 +12,6 @@
 #define LAMPPOST_SERVICES_STORAGE_RECORD_CACHE_H_
 
 #include <atomic>
-#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>

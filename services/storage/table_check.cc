@@ -1,7 +1,6 @@
 #include "services/storage/table_check.h"
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
 #include <cstddef>
 #include <cstring>

@@ -2,14 +2,11 @@
 #ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_ARGUMENTS_H_
 #define LAMPPOST_CLIENTS_CLI_ARGUMENTS_ARGUMENTS_H_
 
-#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "clients/cli/arguments/conflict_arguments.h"
 #include "clients/cli/arguments/function_arguments.h"
 #include "clients/cli/arguments/host_defaults.h"

@@ -1,6 +1,5 @@
 // The import command: copies the keys of a running Redis, or of its files.
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <utility>
 #include <vector>

@@ -14,7 +14,6 @@
 #include <cstring>
 #include <filesystem>
 #include <optional>
-#include <utility>
 #include <vector>
 
 #include "absl/strings/ascii.h"

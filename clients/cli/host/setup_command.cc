@@ -1,6 +1,5 @@
 // The commands setup and restore: they carry out the plans of clients/cli/setup, and say what comes next.
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "absl/strings/match.h"

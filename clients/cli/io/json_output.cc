@@ -4,7 +4,6 @@
 #include <optional>
 #include <set>
 #include <type_traits>
-#include <utility>
 #include <vector>
 
 #include "absl/strings/ascii.h"

@@ -1,7 +1,6 @@
 #include "clients/cli/io/version_text.h"
 
 #include <optional>
-#include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"

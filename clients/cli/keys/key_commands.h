@@ -12,7 +12,6 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "clients/cli/arguments/arguments.h"
-#include "clients/cli/io/files.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/client.h"
 #include "lamppost/kv/v1/conflicts.pb.h"

@@ -1,7 +1,5 @@
 #include "clients/cli/setup/installation.h"
 
-#include <utility>
-
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"

@@ -1,7 +1,5 @@
 #include "clients/cli/setup/settings.h"
 
-#include <utility>
-
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"

@@ -1,6 +1,5 @@
 #include "services/kv/driver/published_version_vectors.h"
 
-#include <ctime>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"

@@ -25,7 +25,6 @@
 #include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/backup_room.h"
 #include "services/security/secret.h"
-#include "services/server/monitoring/metrics.h"
 #include "services/server/monitoring/process_metrics.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"

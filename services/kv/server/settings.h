@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "services/common/address.h"
 #include "services/common/networks.h"
 #include "services/kv/core/failover/options.h"

@@ -31,7 +31,6 @@
 #include "services/kv/server/peer_file.h"
 #include "services/kv/server/settings.h"
 #include "services/security/tls.h"
-#include "services/server/grpc/grpc_server.h"
 #include "services/server/monitoring/library_messages.h"
 #include "services/server/monitoring/log_relay.h"
 #include "services/server/server_flags.h"

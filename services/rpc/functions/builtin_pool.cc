@@ -4,7 +4,6 @@
 #include <cmath>
 #include <exception>
 #include <memory>
-#include <string>
 #include <thread>
 #include <utility>
 

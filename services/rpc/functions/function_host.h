@@ -3,7 +3,6 @@
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_FUNCTION_HOST_H_
 #define LAMPPOST_SERVICES_RPC_FUNCTIONS_FUNCTION_HOST_H_
 
-#include <cstddef>
 #include <functional>
 #include <memory>
 #include <string>

@@ -1,6 +1,5 @@
 #include "services/rpc/server/function_service.h"
 
-#include <algorithm>
 #include <memory>
 #include <utility>
 #include <vector>

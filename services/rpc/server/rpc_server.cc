@@ -37,7 +37,6 @@
 #include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
 #include "services/server/grpc/call_context.h"
-#include "services/server/monitoring/metrics.h"
 #include "services/server/monitoring/process_metrics.h"
 
 namespace lamppost::rpc {

@@ -25,8 +25,6 @@
 #include "services/security/tls.h"
 #include "services/server/grpc/call_context.h"
 #include "services/server/grpc/grpc_server.h"
-#include "services/server/monitoring/coalesced_request.h"
-#include "services/server/monitoring/metrics.h"
 #include "services/server/monitoring/metrics_server.h"
 #include "services/server/monitoring/request_metrics.h"
 

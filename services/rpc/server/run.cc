@@ -16,7 +16,6 @@
 #include "services/rpc/server/rpc_server.h"
 #include "services/rpc/server/settings.h"
 #include "services/rpc/server/store_watch.h"
-#include "services/server/grpc/grpc_server.h"
 #include "services/server/monitoring/library_messages.h"
 #include "services/server/monitoring/log_relay.h"
 #include "services/server/server_flags.h"

@@ -1,7 +1,6 @@
 #include "services/rpc/server/settings.h"
 
 #include <CLI/CLI.hpp>
-#include <algorithm>
 #include <utility>
 
 #include "absl/strings/ascii.h"

@@ -10,9 +10,7 @@
 #include <string>
 #include <utility>
 
-#include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"

@@ -2,8 +2,6 @@
 
 #include <utility>
 
-#include "services/security/gate.h"
-
 namespace lamppost {
 
 void HandshakeThread::Post(uint64_t network, std::function<void()> step) {

@@ -1,11 +1,8 @@
 #include "services/kv/core/replication/garbage_collector.h"
 
 #include <functional>
-#include <optional>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {

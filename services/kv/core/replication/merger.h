@@ -6,7 +6,6 @@
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_MERGER_H_
 
 #include <cstddef>
-#include <cstdint>
 #include <map>
 #include <optional>
 #include <string>

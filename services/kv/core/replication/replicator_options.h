@@ -4,13 +4,11 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "services/kv/core/replication/eviction_options.h"
 #include "services/kv/core/store/record.h"
-#include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

@@ -4,12 +4,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/common/text.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
-#include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {

@@ -5,10 +5,7 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
-#include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
-#include "services/common/reasons.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/databases.h"

@@ -13,12 +13,9 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <utility>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "services/kv/core/store/collection_index.h"
 #include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record.h"

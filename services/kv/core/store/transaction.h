@@ -32,7 +32,6 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/clock/clock.h"
 #include "services/kv/core/store/collection.h"
 #include "services/kv/core/store/key_counts.h"
 #include "services/kv/core/store/key_set.h"

@@ -14,7 +14,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "services/common/text.h"
 #include "services/kv/core/value/increments.h"
 
 namespace lamppost::kv {

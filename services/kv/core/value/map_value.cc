@@ -1,7 +1,6 @@
 #include "services/kv/core/value/map_value.h"
 
 #include <algorithm>
-#include <functional>
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"

@@ -3,7 +3,6 @@
 // A function that returns nothing or false has replied with an error.
 
 #include <algorithm>
-#include <cmath>
 #include <utility>
 #include <vector>
 

@@ -8,7 +8,6 @@
 #include <cstdint>
 #include <deque>
 #include <string>
-#include <utility>
 
 #include "absl/strings/string_view.h"
 #include "services/kv/redis/protocol/reply.h"

@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <bit>
 #include <cmath>
-#include <functional>
 
 #include "absl/strings/ascii.h"
 #include "services/kv/redis/lua/interpreter.h"

@@ -8,7 +8,6 @@
 #include <cstdlib>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/strip.h"
 #include "services/kv/redis/lua/interpreter.h"
 

@@ -10,7 +10,6 @@
 // | kWritingEnd  | the end mark is written                                                |
 // | kAwaitingEnd | the member's end mark has arrived; all requests before it are dropped  |
 
-#include <algorithm>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <utility>

@@ -18,7 +18,6 @@
 #include <string>
 #include <vector>
 
-#include "absl/status/statusor.h"
 #include "services/common/address.h"
 #include "services/kv/redis/net/client_stream.h"
 #include "services/kv/redis/protocol/preamble.h"

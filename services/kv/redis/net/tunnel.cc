@@ -11,7 +11,6 @@
 // | the next hop sends an end mark, as after QUIT    | a close, or an end mark   | reused        |
 // | the next hop half-closes, as after a fatal error | a half-close              | closed        |
 
-#include <algorithm>
 #include <boost/asio/steady_timer.hpp>
 #include <utility>
 

@@ -1,6 +1,5 @@
 #include "services/kv/redis/protocol/reply.h"
 
-#include <algorithm>
 #include <array>
 #include <charconv>
 #include <cmath>

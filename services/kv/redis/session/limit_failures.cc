@@ -1,7 +1,5 @@
 #include "services/kv/redis/session/limit_failures.h"
 
-#include <string>
-
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/log.h"

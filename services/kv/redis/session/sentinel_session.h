@@ -13,7 +13,6 @@
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_SENTINEL_SESSION_H_
 
 #include <cstddef>
-#include <cstdint>
 #include <map>
 #include <optional>
 #include <string>

@@ -6,11 +6,9 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/time.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/value/increments.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/calls/node_context.h"

@@ -18,7 +18,6 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/clock.h"
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/replication/change_feed.h"

@@ -20,7 +20,6 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/session_floors.h"
-#include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"

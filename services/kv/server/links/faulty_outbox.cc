@@ -1,7 +1,6 @@
 #include "services/kv/server/links/faulty_outbox.h"
 
 #include <algorithm>
-#include <iterator>
 
 namespace lamppost::kv {
 

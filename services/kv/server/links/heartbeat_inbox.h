@@ -15,7 +15,6 @@
 #include "absl/synchronization/mutex.h"
 #include "grpcpp/grpcpp.h"
 #include "services/kv/core/failover/heartbeat.h"
-#include "services/kv/core/replication/replicator_view.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/links/faulty_outbox.h"
 

@@ -1,8 +1,6 @@
 #include "services/kv/server/links/heartbeat_link.h"
 
 #include <algorithm>
-#include <atomic>
-#include <chrono>
 
 #include "grpcpp/generic/generic_stub.h"
 #include "services/kv/server/codec/heartbeat_codec.h"

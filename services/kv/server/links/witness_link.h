@@ -11,7 +11,6 @@
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
 
 #include <atomic>
-#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <memory>
