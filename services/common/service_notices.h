@@ -23,8 +23,6 @@ class ServiceNotices {
 
   // Reads the environment variables of systemd.
   ServiceNotices();
-  ServiceNotices(const ServiceNotices&) = delete;
-  ServiceNotices& operator=(const ServiceNotices&) = delete;
 
   // Reports that the calling thread is making progress. Feeds the watchdog four times per period; until the
   // service is ready, asks for more start-up time at the same rate. The first kReady makes the service active

@@ -116,8 +116,6 @@ class FileWatch {
   // known: the result of ReadStates before the files were read, so that no change is missed.
   FileWatch(std::vector<std::string> paths, std::vector<FileState> known, Hooks hooks);
   ~FileWatch();  // Waits for a running hook. No hook runs afterwards.
-  FileWatch(const FileWatch&) = delete;
-  FileWatch& operator=(const FileWatch&) = delete;
 
  private:
   void Loop();

@@ -51,8 +51,6 @@ class Compactor {
   Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval, Timing timing);
   // Aborts a compaction in progress.
   ~Compactor();
-  Compactor(const Compactor&) = delete;
-  Compactor& operator=(const Compactor&) = delete;
 
   // Call it before a key of the data is written. value_bytes: unset for a deletion. Committing thread only.
   void NoteWrite(const StoreReader& store, absl::string_view key, std::optional<size_t> value_bytes);

@@ -72,12 +72,9 @@ struct Entry {
 // Only one thread allocates.
 class EntryMemory {
  public:
-  EntryMemory() = default;
   ~EntryMemory() {
     for (const auto& [block, bytes] : blocks_) munmap(block, bytes);
   }
-  EntryMemory(const EntryMemory&) = delete;
-  EntryMemory& operator=(const EntryMemory&) = delete;
 
   // Returns memory that is aligned for an Entry.
   char* Allocate(size_t bytes) {

@@ -40,8 +40,6 @@ class LogEnd {
   LogEnd(const std::string& directory, Durability acknowledgement);
   // Makes the file durable.
   ~LogEnd();
-  LogEnd(const LogEnd&) = delete;
-  LogEnd& operator=(const LogEnd&) = delete;
 
   // Report that the log has reached this position in the page cache, or on stable storage.
   void Committed(LogPosition end);

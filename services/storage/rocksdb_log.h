@@ -21,8 +21,6 @@ class RocksDbLog : public rocksdb::Logger {
 
   RocksDbLog(const std::string& directory, uint64_t bytes_max);
   ~RocksDbLog() override;
-  RocksDbLog(const RocksDbLog&) = delete;
-  RocksDbLog& operator=(const RocksDbLog&) = delete;
 
   using rocksdb::Logger::Logv;
   void Logv(const char* format, std::va_list arguments) override;

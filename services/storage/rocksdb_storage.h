@@ -146,8 +146,6 @@ class RocksDbStorage : public Storage {
 
   // Makes committed writes durable, unless a write has failed.
   ~RocksDbStorage() override;
-  RocksDbStorage(const RocksDbStorage&) = delete;
-  RocksDbStorage& operator=(const RocksDbStorage&) = delete;
 
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override;
   void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,

@@ -83,8 +83,6 @@ class Loader {
  public:
   // `client` must outlive the loader.
   Loader(client::Client* client, LoaderOptions options);
-  Loader(const Loader&) = delete;
-  Loader& operator=(const Loader&) = delete;
 
   // Blocks while there is no room. Returns false once a batch has failed. A large collection takes several
   // batches. An empty operation only ends its line.

@@ -160,8 +160,6 @@ class Driver {
   // All must outlive the driver.
   Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox);
   ~Driver();
-  Driver(const Driver&) = delete;
-  Driver& operator=(const Driver&) = delete;
 
   // Commits the replicator's first group, so that its clock can issue counters, and starts the thread. Blocks
   // for ReplicatorView::StartDelayMs first.

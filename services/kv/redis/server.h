@@ -43,8 +43,6 @@ class Server : public prometheus::Collectable {
   Server(Options options, const security::ServerTls* tls, ConnectionGuard* guard);
   // REQUIRES: Drain has returned, and the driver has stopped.
   ~Server() override;
-  Server(const Server&) = delete;
-  Server& operator=(const Server&) = delete;
 
   // Call it once, while the driver runs. The Sentinel port has the same host. socket_path: of a Unix socket,
   // or empty. Errors as for BindPort.

@@ -25,8 +25,6 @@ class Scrubber {
   // scrubber.
   Scrubber(uint64_t interval_ms, RocksDbStorage* storage, Driver* driver);
   ~Scrubber() { Stop(); }
-  Scrubber(const Scrubber&) = delete;
-  Scrubber& operator=(const Scrubber&) = delete;
 
   // Calls `done` once, on any thread: with OK if a pass that begins after this call finds all data intact.
   // Otherwise with damage(), a read error, OVERLOADED or SHUTTING_DOWN.

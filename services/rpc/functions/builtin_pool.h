@@ -56,8 +56,6 @@ class BuiltInPool {
   // The number of concurrent runs. More runs wait; EngineOptions::requests_max limits them.
   explicit BuiltInPool(size_t threads);
   ~BuiltInPool();  // As Stop.
-  BuiltInPool(const BuiltInPool&) = delete;
-  BuiltInPool& operator=(const BuiltInPool&) = delete;
 
   // As for Runnable.
   void Start(std::shared_ptr<const BuiltInHandler> handler, RunRequest request, RunSink* sink);

@@ -74,8 +74,6 @@ class Driver : public RunSink {
   // The store must outlive the driver. The driver starts it.
   Driver(DriverOptions options, RequestStore* store, std::shared_ptr<const Registry> registry);
   ~Driver() override;
-  Driver(const Driver&) = delete;
-  Driver& operator=(const Driver&) = delete;
 
   // Starts the store and the thread, and returns once the clock can issue counters. Errors are the store's,
   // and UNAVAILABLE (REQUEST_STORE_UNAVAILABLE) if it does not answer in time.

@@ -45,8 +45,6 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
  public:
   CallFlow(const CallParts& parts, grpc::CallbackServerContext* context);
   ~CallFlow() override;
-  CallFlow(const CallFlow&) = delete;
-  CallFlow& operator=(const CallFlow&) = delete;
 
   // Begins the call. `request_id`: as the client has written it. `input`: the parsed request, or the reason
   // to reject it. `bytes`: the size of the request.

@@ -27,8 +27,6 @@ class EtcdLease {
   EtcdLease(EtcdChannels* channels, const EtcdCodec* codec, int64_t ttl_s)
       : channels_(channels), codec_(codec), ttl_s_(ttl_s) {}
   ~EtcdLease() { Stop(End::kAbandon); }
-  EtcdLease(const EtcdLease&) = delete;
-  EtcdLease& operator=(const EtcdLease&) = delete;
 
   // Takes a name and starts a thread that keeps it alive. Makes one attempt; errors as for
   // EtcdChannels::Call.

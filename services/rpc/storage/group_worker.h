@@ -26,10 +26,7 @@ class GroupWorker {
   // Size of the values in a group, which has at least one operation.
   static constexpr size_t kGroupBytesMax = size_t{4} << 20;
 
-  GroupWorker() = default;
   ~GroupWorker() { Stop(); }
-  GroupWorker(const GroupWorker&) = delete;
-  GroupWorker& operator=(const GroupWorker&) = delete;
 
   // Call it once.
   void Start(GroupFn group, RequestStore::AnswerFn on_answers);

@@ -22,10 +22,6 @@ namespace lamppost::rpc {
 // Thread-safe.
 class MemoryRecords {
  public:
-  MemoryRecords() = default;
-  MemoryRecords(const MemoryRecords&) = delete;
-  MemoryRecords& operator=(const MemoryRecords&) = delete;
-
   const std::string& id() const { return id_; }
   std::vector<StoreAnswer> Apply(const std::vector<NumberedOperation>& operations)
       ABSL_LOCKS_EXCLUDED(mutex_);

@@ -78,8 +78,6 @@ class Server {
   explicit Server(ServerOptions options);
   // Drains without waiting for calls.
   ~Server();
-  Server(const Server&) = delete;
-  Server& operator=(const Server&) = delete;
 
   // Starts serving at all addresses or, after an error, at none. Errors as for ProbePort.
   absl::Status Start();

@@ -91,8 +91,6 @@ class ConnectionGuard {
 
   explicit ConnectionGuard(ConnectionGuardOptions options);
   ~ConnectionGuard();
-  ConnectionGuard(const ConnectionGuard&) = delete;
-  ConnectionGuard& operator=(const ConnectionGuard&) = delete;
 
   // False while the number of connections is at the limit. The next check resets some of them.
   bool HasCapacity() const;

@@ -67,9 +67,6 @@ class WatchedKeys::Watch {
   void BeginCommand() { ++open_commands_; }
   size_t bytes() const { return bytes_; }
 
-  Watch(const Watch&) = delete;
-  Watch& operator=(const Watch&) = delete;
-
   // Reads nothing. Has no effect for a key that is watched already.
   void Add(std::string key, uint64_t now_unix_ms);
   // Call it when a WATCH has added all of its keys.

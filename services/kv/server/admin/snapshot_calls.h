@@ -55,8 +55,6 @@ class SnapshotCalls {
       : options_(std::move(options)), node_context_(node_context), storage_(storage) {}
   // All calls must have ended; see AwaitEnd.
   ~SnapshotCalls() = default;
-  SnapshotCalls(const SnapshotCalls&) = delete;
-  SnapshotCalls& operator=(const SnapshotCalls&) = delete;
 
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Start(grpc::CallbackServerContext* context,
                                                     const grpc::ByteBuffer* request);

@@ -45,8 +45,6 @@ class TraceCalls {
   TraceCalls(TraceCallsOptions options, NodeContext* node_context);
   // All calls must have ended.
   ~TraceCalls() = default;
-  TraceCalls(const TraceCalls&) = delete;
-  TraceCalls& operator=(const TraceCalls&) = delete;
 
   grpc::ServerWriteReactor<grpc::ByteBuffer>* Start(grpc::CallbackServerContext* context,
                                                     const grpc::ByteBuffer* request);

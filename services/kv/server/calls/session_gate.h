@@ -49,8 +49,6 @@ class SessionGate {
   // The version vectors must outlive the gate.
   explicit SessionGate(const PublishedVersionVectors* version_vector, SessionGateOptions options = {});
   ~SessionGate();
-  SessionGate(const SessionGate&) = delete;
-  SessionGate& operator=(const SessionGate&) = delete;
 
   // Calls `next` exactly once: on this thread if the session is covered or the read is rejected, otherwise on
   // the gate's thread. deadline: of the call; may be infinite. is_cancelled: checked periodically while the

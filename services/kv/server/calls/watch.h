@@ -162,8 +162,6 @@ class WatchPump {
   explicit WatchPump(const PublishedVersionVectors* version_vector, WatchPumpOptions options = {});
   // Drains, and waits until all watches have ended.
   ~WatchPump();
-  WatchPump(const WatchPump&) = delete;
-  WatchPump& operator=(const WatchPump&) = delete;
 
   // Starts a watch. The published version vector must cover its session.
   void Add(WatchSpec spec, std::shared_ptr<WatchStream> stream);
