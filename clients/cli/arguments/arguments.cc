@@ -22,6 +22,7 @@
 #include "services/common/usage_error.h"
 
 namespace lamppost::cli {
+namespace {
 
 void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
   CLI::App* member = app->add_subcommand("member", "List, add and remove members of the cluster");
@@ -110,16 +111,12 @@ void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
       "Runs until interrupted. The page has the rights of this command, so its address contains a secret.");
 }
 
-namespace {
-
 constexpr char kRestoreFooter[] =
     "Works without a running node. Verifies the whole file before it creates anything. The restored\n"
     "node starts a new cluster, which the nodes of the old one cannot join. Restore the snapshot at one\n"
     "node only, and start the others with empty data directories.\n"
     "With --same-cluster, the node joins the snapshot's cluster like a node that was offline: it receives\n"
     "the writes that it lacks, and keys that were deleted in the meantime stay deleted.";
-
-}  // namespace
 
 void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   CLI::App* snapshot = app->add_subcommand("snapshot", "Save, verify and restore backups");
@@ -176,8 +173,6 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
       ->excludes("--cluster");
   restore->footer(kRestoreFooter);
 }
-
-namespace {
 
 constexpr char kDefaultNode[] = "127.0.0.1:8000";
 constexpr char kMisplacedCommand[] = "the command must follow --: lamppost lock NAME -- COMMAND";

@@ -19,10 +19,6 @@
 #include "services/common/address.h"
 #include "services/security/tls.h"
 
-namespace CLI {
-class App;
-}
-
 namespace lamppost::cli {
 
 // Arguments of the member commands and of hand-over.
@@ -39,17 +35,11 @@ struct MemberArguments {
   client::Force force = client::Force::kNo;
 };
 
-// Adds the commands. `arguments` must outlive the app.
-void AddMemberVerbs(CLI::App* app, MemberArguments* arguments);
-
 // Arguments of the scenario command.
 struct ScenarioArguments {
   std::string name;            // "A", "B", "C", "all" or "failover".
   std::string draw_directory;  // Where to draw each scenario; empty: no drawing.
 };
-
-// Adds the command. `arguments` must outlive the app.
-void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments);
 
 // Arguments of the console command.
 enum class ConsoleAccess { kFull, kReadOnly };
@@ -60,9 +50,6 @@ struct ConsoleArguments {
   bool opens_browser = false;
   std::vector<std::string> metrics;  // As typed: ID=HOST:PORT.
 };
-
-// Adds the command. `arguments` must outlive the app.
-void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments);
 
 // Arguments of the snapshot commands: save, verify and restore.
 
@@ -80,9 +67,6 @@ struct SnapshotArguments {
   std::string cluster;                 // For restore. Empty: as in the snapshot.
   bool is_same_cluster = false;        // For restore.
 };
-
-// Adds the commands. `arguments` must outlive the app.
-void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
 
 // Arguments of the rescue command.
 struct RescueArguments {

@@ -164,8 +164,8 @@ void FillRedis(const ReplicatorView& replicator, v1::RedisStatus* redis) {
   redis->set_maxmemory_reached(replicator.evictor().IsFull());
 }
 
-}  // namespace
-
+// Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
+// replicator.peers() in order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response) {
   const Origin self = replicator.me();
@@ -211,8 +211,6 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& r
   response->set_ledger_dropped(replicator.ledger().dropped());
   if (const auto refusal = replicator.WriteRefusal()) response->set_write_refusal(WriteRefusalOf(*refusal));
 }
-
-namespace {
 
 // Lets a request have the largest value that the node can store. A small node takes no larger requests than
 // it needs, because it has to hold them before it can reject them.

@@ -54,11 +54,6 @@ struct NodeFacts {
   bool is_witness = false;
 };
 
-// Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
-// replicator.peers() in order; the last ones may be missing.
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
-                const std::vector<PeerLag>& lags, v1::StatusResponse* response);
-
 // Provided by the owner of the node. The functions are called on any thread and must not call back.
 struct NodeEnvironment {
   // Called at least once per second by the driver's thread, unless that thread or the disk is stuck. May be
