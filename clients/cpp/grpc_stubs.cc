@@ -72,15 +72,6 @@ class GrpcNodeStub final : public NodeStub {
   ReadyLink<v1::KvService::Stub> link_;
 };
 
-}  // namespace
-
-std::unique_ptr<NodeStub> MakeGrpcNodeStub(const Address& address,
-                                           const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
-  return std::make_unique<GrpcNodeStub>(address, credentials);
-}
-
-namespace {
-
 // The reason for a failed connection, recognised by a part of gRPC's message.
 struct Cause {
   enum class Kind { kMayPass, kRefusal };
@@ -128,6 +119,11 @@ Cause WhyNotConnected(grpc::Channel* channel) {
 }
 
 }  // namespace
+
+std::unique_ptr<NodeStub> MakeGrpcNodeStub(const Address& address,
+                                           const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
+  return std::make_unique<GrpcNodeStub>(address, credentials);
+}
 
 std::shared_ptr<grpc::Channel> OpenChannel(const std::string& target, const grpc::ChannelArguments& arguments,
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials) {

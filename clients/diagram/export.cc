@@ -141,6 +141,23 @@ absl::StatusOr<Event> ParseLine(absl::string_view text, size_t line) {
   return event;
 }
 
+constexpr char kPattern[] = R"((?<host>\S*) (?<clock>{.*})\n(?<event>.*))";
+
+std::vector<std::string> HostNames(const History& history) {
+  std::vector<std::string> names;
+  std::set<std::string> taken;
+  for (const Lane& lane : history.lanes) {
+    std::string base = lane.node;
+    for (char& c : base) {
+      if (c <= ' ' || c > '~') c = '_';
+    }
+    std::string name = base;
+    for (int number = 2; !taken.insert(name).second; ++number) name = absl::StrCat(base, "_", number);
+    names.push_back(name);
+  }
+  return names;
+}
+
 }  // namespace
 
 std::string ToJsonLine(const Event& event) {
@@ -189,27 +206,6 @@ absl::StatusOr<std::vector<Event>> ParseJsonl(absl::string_view text) {
   }
   return events;
 }
-
-namespace {
-
-constexpr char kPattern[] = R"((?<host>\S*) (?<clock>{.*})\n(?<event>.*))";
-
-std::vector<std::string> HostNames(const History& history) {
-  std::vector<std::string> names;
-  std::set<std::string> taken;
-  for (const Lane& lane : history.lanes) {
-    std::string base = lane.node;
-    for (char& c : base) {
-      if (c <= ' ' || c > '~') c = '_';
-    }
-    std::string name = base;
-    for (int number = 2; !taken.insert(name).second; ++number) name = absl::StrCat(base, "_", number);
-    names.push_back(name);
-  }
-  return names;
-}
-
-}  // namespace
 
 std::string ToShiviz(const History& history, Quiet quiet) {
   const std::vector<std::string> hosts = HostNames(history);

@@ -297,53 +297,6 @@ void Builder::SetSeen() {
   }
 }
 
-}  // namespace
-
-std::optional<size_t> History::LaneOf(const std::string& node) const {
-  const auto lane = std::lower_bound(lanes.begin(), lanes.end(), node,
-                                     [](const Lane& a, const std::string& b) { return a.node < b; });
-  if (lane == lanes.end() || lane->node != node) return std::nullopt;
-  return static_cast<size_t>(lane - lanes.begin());
-}
-
-absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::string>& nodes) {
-  for (const Event& event : events) {
-    if (absl::Status status = Check(event); !status.ok()) return status;
-  }
-  Builder builder(std::move(events), nodes);
-  if (builder.IsTooLarge()) {
-    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kTraceTooLarge,
-                     absl::StrCat("the trace is too large: events times nodes exceeds ", kSeenMax));
-  }
-  return builder.Finish();
-}
-
-void OrderByVectors(History* history) {
-  const auto covers = [](const Event& later, const Event& earlier) {
-    return std::all_of(earlier.vector.begin(), earlier.vector.end(), [&later](const auto& entry) {
-      const auto known = later.vector.find(entry.first);
-      return known != later.vector.end() && known->second >= entry.second;
-    });
-  };
-  for (Point& point : history->points) {
-    for (size_t lane = 0; lane < history->lanes.size(); ++lane) {
-      uint32_t& seen = point.seen[lane];
-      if (point.place > 0) {
-        seen = std::max(seen, history->points[history->lanes[point.lane].points[point.place - 1]].seen[lane]);
-      }
-      const std::vector<size_t>& others = history->lanes[lane].points;
-      for (size_t place = seen; place < others.size() && !point.event.vector.empty(); ++place) {
-        const Event& other = history->points[others[place]].event;
-        if (other.vector.empty()) continue;
-        if (!covers(point.event, other)) break;
-        seen = static_cast<uint32_t>(place + 1);
-      }
-    }
-  }
-}
-
-namespace {
-
 constexpr size_t kKeysNamed = 3;
 
 // "push x, y and 3 more", "heartbeat".
@@ -448,6 +401,49 @@ std::string PhraseOf(const Event& event) {
 }
 
 }  // namespace
+
+std::optional<size_t> History::LaneOf(const std::string& node) const {
+  const auto lane = std::lower_bound(lanes.begin(), lanes.end(), node,
+                                     [](const Lane& a, const std::string& b) { return a.node < b; });
+  if (lane == lanes.end() || lane->node != node) return std::nullopt;
+  return static_cast<size_t>(lane - lanes.begin());
+}
+
+absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::string>& nodes) {
+  for (const Event& event : events) {
+    if (absl::Status status = Check(event); !status.ok()) return status;
+  }
+  Builder builder(std::move(events), nodes);
+  if (builder.IsTooLarge()) {
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kTraceTooLarge,
+                     absl::StrCat("the trace is too large: events times nodes exceeds ", kSeenMax));
+  }
+  return builder.Finish();
+}
+
+void OrderByVectors(History* history) {
+  const auto covers = [](const Event& later, const Event& earlier) {
+    return std::all_of(earlier.vector.begin(), earlier.vector.end(), [&later](const auto& entry) {
+      const auto known = later.vector.find(entry.first);
+      return known != later.vector.end() && known->second >= entry.second;
+    });
+  };
+  for (Point& point : history->points) {
+    for (size_t lane = 0; lane < history->lanes.size(); ++lane) {
+      uint32_t& seen = point.seen[lane];
+      if (point.place > 0) {
+        seen = std::max(seen, history->points[history->lanes[point.lane].points[point.place - 1]].seen[lane]);
+      }
+      const std::vector<size_t>& others = history->lanes[lane].points;
+      for (size_t place = seen; place < others.size() && !point.event.vector.empty(); ++place) {
+        const Event& other = history->points[others[place]].event;
+        if (other.vector.empty()) continue;
+        if (!covers(point.event, other)) break;
+        seen = static_cast<uint32_t>(place + 1);
+      }
+    }
+  }
+}
 
 absl::string_view NameOf(Event::Kind kind) {
   switch (kind) {

@@ -280,14 +280,6 @@ std::string Drawing::Render(absl::string_view style) {
       "<rect class=\"paper\" width=\"100%\" height=\"100%\"/>\n", Head(), body, text, "</svg>\n");
 }
 
-}  // namespace
-
-std::string RenderSvg(const History& history, const DrawOptions& options) {
-  return Drawing(history, options).Render(absl::StrCat("<style>\n", kDrawingCss, "</style>\n"));
-}
-
-namespace {
-
 using Json = nlohmann::ordered_json;
 
 constexpr size_t kTextBytesMax = 1024;
@@ -362,6 +354,10 @@ std::string DrawingPart(absl::string_view name, const std::string& svg, bool is_
 }
 
 }  // namespace
+
+std::string RenderSvg(const History& history, const DrawOptions& options) {
+  return Drawing(history, options).Render(absl::StrCat("<style>\n", kDrawingCss, "</style>\n"));
+}
 
 std::string RenderHtml(const History& history, const DrawOptions& options) {
   const DrawOptions without = With(options, Quiet::kHidden);

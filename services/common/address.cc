@@ -167,65 +167,6 @@ absl::StatusOr<Address> Parse(absl::string_view text, const Grammar& grammar) {
   return address;
 }
 
-}  // namespace
-
-std::string Address::HostPort() const {
-  return absl::StrContains(host, ':') ? absl::StrCat("[", host, "]:", port) : absl::StrCat(host, ":", port);
-}
-
-std::string Address::Target() const {
-  if (ParseIpv6(host)) return absl::StrCat("ipv6:", HostPort());
-  if (ParseIpv4(host)) return absl::StrCat("ipv4:", HostPort());
-  return absl::StrCat(kDns, HostPort());
-}
-
-std::string Address::Url(Transport transport) const {
-  return absl::StrCat(transport == Transport::kTls ? kHttps : kHttp, HostPort());
-}
-
-absl::StatusOr<Address> ParseAddress(absl::string_view text) {
-  return Parse(text, kToCall);
-}
-
-absl::StatusOr<std::vector<Address>> ParseAddresses(absl::string_view text) {
-  // StrSplit returns no parts for a default-constructed view.
-  if (text.empty()) return BadAddress(text, "it is empty", kToCall);
-  std::vector<Address> addresses;
-  for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    if (addresses.size() == kAddressesMax) {
-      return BadAddress(text, absl::StrCat("the list has more than ", kAddressesMax, " addresses"), kToCall);
-    }
-    if (part.empty()) return BadAddress(text, "an entry is empty", kToCall);
-    absl::StatusOr<Address> address = ParseAddress(part);
-    if (!address.ok()) return address.status();
-    addresses.push_back(*std::move(address));
-  }
-  return addresses;
-}
-
-absl::StatusOr<Address> ParseListenAddress(absl::string_view text) {
-  absl::StatusOr<Address> address = Parse(text, kToListen);
-  if (!address.ok()) return address;
-  if (address->scheme != AddressScheme::kNone) return BadAddress(text, "a scheme is not allowed", kToListen);
-  const std::string& host = address->host;
-  const bool usable = ParseIpv4(host) || ParseIpv6(host) || absl::EqualsIgnoreCase(host, "localhost");
-  if (!usable) return BadAddress(text, "give an IP address or localhost, not a host name", kToListen);
-  return address;
-}
-
-bool IsLoopback(absl::string_view host) {
-  if (absl::StartsWith(host, "[") && absl::EndsWith(host, "]")) host = host.substr(1, host.size() - 2);
-  if (absl::EqualsIgnoreCase(host, "localhost")) return true;
-  const std::string text(host);
-  if (const auto ipv4 = ParseIpv4(text)) return *ipv4 >> 24 == 127;
-  const auto ipv6 = ParseIpv6(text);
-  if (!ipv6) return false;
-  if (IN6_IS_ADDR_V4MAPPED(&*ipv6)) return ipv6->s6_addr[12] == 127;
-  return IN6_IS_ADDR_LOOPBACK(&*ipv6);
-}
-
-namespace {
-
 struct SocketAddress {
   sockaddr_storage storage = {};
   socklen_t bytes = 0;  // 0: the host is not an IP address.
@@ -301,6 +242,61 @@ absl::StatusOr<std::vector<int>> BindLoopback(int port) {
 }
 
 }  // namespace
+
+std::string Address::HostPort() const {
+  return absl::StrContains(host, ':') ? absl::StrCat("[", host, "]:", port) : absl::StrCat(host, ":", port);
+}
+
+std::string Address::Target() const {
+  if (ParseIpv6(host)) return absl::StrCat("ipv6:", HostPort());
+  if (ParseIpv4(host)) return absl::StrCat("ipv4:", HostPort());
+  return absl::StrCat(kDns, HostPort());
+}
+
+std::string Address::Url(Transport transport) const {
+  return absl::StrCat(transport == Transport::kTls ? kHttps : kHttp, HostPort());
+}
+
+absl::StatusOr<Address> ParseAddress(absl::string_view text) {
+  return Parse(text, kToCall);
+}
+
+absl::StatusOr<std::vector<Address>> ParseAddresses(absl::string_view text) {
+  // StrSplit returns no parts for a default-constructed view.
+  if (text.empty()) return BadAddress(text, "it is empty", kToCall);
+  std::vector<Address> addresses;
+  for (const absl::string_view part : absl::StrSplit(text, ',')) {
+    if (addresses.size() == kAddressesMax) {
+      return BadAddress(text, absl::StrCat("the list has more than ", kAddressesMax, " addresses"), kToCall);
+    }
+    if (part.empty()) return BadAddress(text, "an entry is empty", kToCall);
+    absl::StatusOr<Address> address = ParseAddress(part);
+    if (!address.ok()) return address.status();
+    addresses.push_back(*std::move(address));
+  }
+  return addresses;
+}
+
+absl::StatusOr<Address> ParseListenAddress(absl::string_view text) {
+  absl::StatusOr<Address> address = Parse(text, kToListen);
+  if (!address.ok()) return address;
+  if (address->scheme != AddressScheme::kNone) return BadAddress(text, "a scheme is not allowed", kToListen);
+  const std::string& host = address->host;
+  const bool usable = ParseIpv4(host) || ParseIpv6(host) || absl::EqualsIgnoreCase(host, "localhost");
+  if (!usable) return BadAddress(text, "give an IP address or localhost, not a host name", kToListen);
+  return address;
+}
+
+bool IsLoopback(absl::string_view host) {
+  if (absl::StartsWith(host, "[") && absl::EndsWith(host, "]")) host = host.substr(1, host.size() - 2);
+  if (absl::EqualsIgnoreCase(host, "localhost")) return true;
+  const std::string text(host);
+  if (const auto ipv4 = ParseIpv4(text)) return *ipv4 >> 24 == 127;
+  const auto ipv6 = ParseIpv6(text);
+  if (!ipv6) return false;
+  if (IN6_IS_ADDR_V4MAPPED(&*ipv6)) return ipv6->s6_addr[12] == 127;
+  return IN6_IS_ADDR_LOOPBACK(&*ipv6);
+}
 
 absl::StatusOr<std::vector<int>> BindPort(const Address& address) {
   if (absl::EqualsIgnoreCase(address.host, "localhost")) return BindLoopback(address.port);

@@ -83,6 +83,9 @@ Details ReadDetails(const std::string& bytes) {
   return details;
 }
 
+// A valid node id has at most 32 characters, so a valid timestamp is far smaller.
+constexpr size_t kValueBytesMax = 256;
+
 }  // namespace
 
 grpc::Status ToGrpcStatus(const absl::Status& status) {
@@ -123,13 +126,6 @@ absl::Status FromGrpcStatus(const grpc::Status& status) {
   for (const auto& [key, value] : details.metadata) restored = WithMetadata(std::move(restored), key, value);
   return restored;
 }
-
-namespace {
-
-// A valid node id has at most 32 characters, so a valid timestamp is far smaller.
-constexpr size_t kValueBytesMax = 256;
-
-}  // namespace
 
 void AttachClock(grpc::ServerContextBase* context, const Timestamp& clock) {
   clock::v1::Timestamp message;

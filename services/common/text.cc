@@ -19,6 +19,14 @@ bool IsNoncharacter(char32_t c) {
   return (c & 0xfffe) == 0xfffe || (c >= 0xfdd0 && c <= 0xfdef);
 }
 
+// Whether the text begins with eight ASCII characters.
+bool StartsWithAsciiWord(absl::string_view text) {
+  uint64_t word = 0;
+  if (text.size() < sizeof(word)) return false;
+  std::memcpy(&word, text.data(), sizeof(word));
+  return (word & 0x8080808080808080) == 0;
+}
+
 }  // namespace
 
 bool IsHidden(char32_t c) {
@@ -74,18 +82,6 @@ Utf8Character FirstUtf8Character(absl::string_view text) {
   if (code_point < smallest || code_point > 0x10ffff || surrogate) return {};
   return {bytes, code_point};
 }
-
-namespace {
-
-// Whether the text begins with eight ASCII characters.
-bool StartsWithAsciiWord(absl::string_view text) {
-  uint64_t word = 0;
-  if (text.size() < sizeof(word)) return false;
-  std::memcpy(&word, text.data(), sizeof(word));
-  return (word & 0x8080808080808080) == 0;
-}
-
-}  // namespace
 
 bool IsName(absl::string_view text, size_t bytes_max) {
   const auto is_allowed = [](char c) { return absl::ascii_isalnum(c) || c == '.' || c == '_' || c == '-'; };

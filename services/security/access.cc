@@ -109,6 +109,27 @@ constexpr absl::string_view kTokenPrefix = "lpt_";
 constexpr absl::string_view kHashPrefix = "sha256:";
 constexpr size_t kTokenBytes = 32;
 
+absl::Status BadFile(absl::string_view what) {
+  return InvalidInput(reasons::kBadAccessFile, what);
+}
+
+absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>& words) {
+  if (words.size() < 2 || words.size() > 4)
+    return BadFile("a line must have a name, roles and the hashes of at most two tokens");
+  AccessList::User user;
+  user.name = std::string(words[0]);
+  if (absl::Status status = CheckIdentityName(words[0]); !status.ok()) return status;
+  absl::StatusOr<Roles> roles = Roles::Parse(words[1]);
+  if (!roles.ok()) return roles.status();
+  user.roles = *std::move(roles);
+  for (size_t i = 2; i < words.size(); ++i) {
+    const absl::StatusOr<TokenHash> token = TokenHash::Parse(words[i]);
+    if (!token.ok()) return token.status();
+    user.tokens.push_back(*token);
+  }
+  return user;
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> MakeToken() {
@@ -148,31 +169,6 @@ std::string TokenHash::Text() const {
 bool TokenHash::Equals(const TokenHash& other) const {
   return CRYPTO_memcmp(bytes_.data(), other.bytes_.data(), bytes_.size()) == 0;
 }
-
-namespace {
-
-absl::Status BadFile(absl::string_view what) {
-  return InvalidInput(reasons::kBadAccessFile, what);
-}
-
-absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>& words) {
-  if (words.size() < 2 || words.size() > 4)
-    return BadFile("a line must have a name, roles and the hashes of at most two tokens");
-  AccessList::User user;
-  user.name = std::string(words[0]);
-  if (absl::Status status = CheckIdentityName(words[0]); !status.ok()) return status;
-  absl::StatusOr<Roles> roles = Roles::Parse(words[1]);
-  if (!roles.ok()) return roles.status();
-  user.roles = *std::move(roles);
-  for (size_t i = 2; i < words.size(); ++i) {
-    const absl::StatusOr<TokenHash> token = TokenHash::Parse(words[i]);
-    if (!token.ok()) return token.status();
-    user.tokens.push_back(*token);
-  }
-  return user;
-}
-
-}  // namespace
 
 std::string AccessList::User::Text() const {
   std::set<std::string> hashes;

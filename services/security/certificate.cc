@@ -38,37 +38,6 @@ absl::string_view NameOf(Identity::Kind kind) {
   return "";
 }
 
-}  // namespace
-
-std::string Identity::Text() const {
-  return absl::StrCat(NameOf(kind), " ", name);
-}
-
-std::string Identity::Uri() const {
-  return absl::StrCat(kScheme, NameOf(kind), "/", name);
-}
-
-absl::Status CheckIdentityName(absl::string_view name) {
-  if (IsName(name, kNameBytesMax)) return absl::OkStatus();
-  return InvalidInput(reasons::kBadIdentity, absl::StrCat("a name must have 1 to ", kNameBytesMax,
-                                                          " characters of A-Z a-z 0-9 . _ -"));
-}
-
-absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri) {
-  if (absl::ConsumePrefix(&uri, kScheme)) {
-    for (const auto& [kind, name] : kKinds) {
-      absl::string_view rest = uri;
-      if (!absl::ConsumePrefix(&rest, name) || !absl::ConsumePrefix(&rest, "/")) continue;
-      if (CheckIdentityName(rest).ok()) return Identity{kind, std::string(rest)};
-    }
-  }
-  return InvalidInput(
-      reasons::kBadIdentity,
-      "an identity must be lamppost://node/ID, lamppost://server/NAME or lamppost://user/NAME");
-}
-
-namespace {
-
 using BioPtr = std::unique_ptr<BIO, Freer<BIO_free>>;
 using VerificationPtr = std::unique_ptr<X509_STORE_CTX, Freer<X509_STORE_CTX_free>>;
 using NamesPtr = std::unique_ptr<GENERAL_NAMES, Freer<GENERAL_NAMES_free>>;
@@ -108,6 +77,33 @@ X509* ChooseCopy(const std::vector<CertificatePtr>& certificates, X509_STORE* st
 }
 
 }  // namespace
+
+std::string Identity::Text() const {
+  return absl::StrCat(NameOf(kind), " ", name);
+}
+
+std::string Identity::Uri() const {
+  return absl::StrCat(kScheme, NameOf(kind), "/", name);
+}
+
+absl::Status CheckIdentityName(absl::string_view name) {
+  if (IsName(name, kNameBytesMax)) return absl::OkStatus();
+  return InvalidInput(reasons::kBadIdentity, absl::StrCat("a name must have 1 to ", kNameBytesMax,
+                                                          " characters of A-Z a-z 0-9 . _ -"));
+}
+
+absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri) {
+  if (absl::ConsumePrefix(&uri, kScheme)) {
+    for (const auto& [kind, name] : kKinds) {
+      absl::string_view rest = uri;
+      if (!absl::ConsumePrefix(&rest, name) || !absl::ConsumePrefix(&rest, "/")) continue;
+      if (CheckIdentityName(rest).ok()) return Identity{kind, std::string(rest)};
+    }
+  }
+  return InvalidInput(
+      reasons::kBadIdentity,
+      "an identity must be lamppost://node/ID, lamppost://server/NAME or lamppost://user/NAME");
+}
 
 absl::StatusOr<std::vector<CertificatePtr>> ParseCertificates(absl::string_view pem,
                                                               size_t certificates_max) {

@@ -293,6 +293,12 @@ std::shared_ptr<grpc::ChannelCredentials> MakeNodeCredentials(
   return grpc::experimental::TlsCredentials(options);
 }
 
+FileWatch::FileState StateOf(const std::string& path) {
+  struct stat info = {};
+  if (stat(path.c_str(), &info) != 0) return {};
+  return {info.st_dev, info.st_ino, info.st_size, info.st_ctim.tv_sec, info.st_ctim.tv_nsec};
+}
+
 }  // namespace
 
 std::shared_ptr<grpc::ChannelCredentials> MakePeerCredentials(const TlsFiles& files) {
@@ -323,16 +329,6 @@ std::shared_ptr<grpc::ChannelCredentials> MakeClientCredentials(const ClientMate
   if (token.empty()) return channel;
   return grpc::CompositeChannelCredentials(channel, grpc::AccessTokenCredentials(token));
 }
-
-namespace {
-
-FileWatch::FileState StateOf(const std::string& path) {
-  struct stat info = {};
-  if (stat(path.c_str(), &info) != 0) return {};
-  return {info.st_dev, info.st_ino, info.st_size, info.st_ctim.tv_sec, info.st_ctim.tv_nsec};
-}
-
-}  // namespace
 
 std::vector<FileWatch::FileState> FileWatch::ReadStates(const std::vector<std::string>& paths) {
   std::vector<FileState> states;

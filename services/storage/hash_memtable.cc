@@ -416,17 +416,6 @@ class HashMemTableFactory : public rocksdb::MemTableRepFactory {
   const uint64_t seed_ = std::random_device()();
 };
 
-}  // namespace
-
-std::shared_ptr<rocksdb::MemTableRepFactory> NewHashMemTableFactory(size_t memtable_bytes) {
-  // One bucket per 128 bytes, the typical size of an entry of an index.
-  constexpr size_t kBytesPerBucket = 128;
-  return std::make_shared<HashMemTableFactory>(
-      absl::bit_ceil(std::max<size_t>(memtable_bytes / kBytesPerBucket, 64)));
-}
-
-namespace {
-
 using KeyComparator = SortedRuns::KeyComparator;
 
 // Sorts by the first eight bytes of the keys as numbers, then equal ones by the next eight, and so on: a
@@ -494,6 +483,13 @@ class EntrySorter {
 };
 
 }  // namespace
+
+std::shared_ptr<rocksdb::MemTableRepFactory> NewHashMemTableFactory(size_t memtable_bytes) {
+  // One bucket per 128 bytes, the typical size of an entry of an index.
+  constexpr size_t kBytesPerBucket = 128;
+  return std::make_shared<HashMemTableFactory>(
+      absl::bit_ceil(std::max<size_t>(memtable_bytes / kBytesPerBucket, 64)));
+}
 
 void SortedRuns::Add(std::vector<const char*> entries) {
   if (entries.empty()) return;

@@ -61,53 +61,6 @@ LogEnd::Kind ExpectedLogEnd(const std::string& directory, const std::string& mar
   return has_mark ? LogEnd::kAcknowledged : LogEnd::kDurable;
 }
 
-}  // namespace
-
-rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned long long /*log_number*/,
-                                                                      const std::string& /*log_file_name*/,
-                                                                      const rocksdb::WriteBatch& batch,
-                                                                      rocksdb::WriteBatch* /*new_batch*/,
-                                                                      bool* /*batch_changed*/) {
-  constexpr size_t kSequenceBytes = 8;
-  if (batch.Data().size() < kSequenceBytes) return WalProcessingOption::kCorruptedRecord;
-  const uint64_t sequence = ReadLittleEndian(absl::string_view(batch.Data()).substr(0, kSequenceBytes));
-  if (next_sequence_ != 0 && sequence != next_sequence_) return WalProcessingOption::kCorruptedRecord;
-  next_sequence_ = sequence + batch.Count();
-  return WalProcessingOption::kContinueProcessing;
-}
-
-std::unique_ptr<CommitMark> CommitMark::Open(const std::string& directory, absl::string_view store_id,
-                                             uint64_t committed) {
-  if (!IsTmpfs(directory)) return nullptr;
-  const std::string path = CommitMarkPath(directory, store_id);
-  const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-  if (fd < 0) return nullptr;
-  std::unique_ptr<CommitMark> mark(new CommitMark(fd));
-  struct stat file {};
-  const bool is_usable = fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == geteuid() &&
-                         flock(fd, LOCK_EX | LOCK_NB) == 0;
-  if (!is_usable) return nullptr;
-  Numbers last;
-  mark->is_latest_ = pread(fd, &last, sizeof(last), 0) == sizeof(last) &&
-                     (committed == last.committed || committed == last.upcoming);
-  // Deletes the old number. Otherwise, commits that are not marked could bring an older copy to this number.
-  if (!mark->is_latest_ && ftruncate(fd, 0) != 0) return nullptr;
-  return mark;
-}
-
-CommitMark::~CommitMark() {
-  close(fd_);
-}
-
-// If the tmpfs is full, the mark becomes empty, and the next process does not know whether its store is the
-// latest.
-void CommitMark::Write(Numbers numbers) {
-  if (pwrite(fd_, &numbers, sizeof(numbers), 0) == sizeof(numbers)) return;
-  (void)!ftruncate(fd_, 0);  // Needs no memory, so it does not fail.
-}
-
-namespace {
-
 // After a large commit, a write batch above this size releases its memory.
 constexpr size_t kKeptBatchBytesMax = size_t{4} << 20;
 
@@ -255,6 +208,49 @@ absl::Status CheckOptions(const RocksDbOptions& options) {
 }
 
 }  // namespace
+
+rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned long long /*log_number*/,
+                                                                      const std::string& /*log_file_name*/,
+                                                                      const rocksdb::WriteBatch& batch,
+                                                                      rocksdb::WriteBatch* /*new_batch*/,
+                                                                      bool* /*batch_changed*/) {
+  constexpr size_t kSequenceBytes = 8;
+  if (batch.Data().size() < kSequenceBytes) return WalProcessingOption::kCorruptedRecord;
+  const uint64_t sequence = ReadLittleEndian(absl::string_view(batch.Data()).substr(0, kSequenceBytes));
+  if (next_sequence_ != 0 && sequence != next_sequence_) return WalProcessingOption::kCorruptedRecord;
+  next_sequence_ = sequence + batch.Count();
+  return WalProcessingOption::kContinueProcessing;
+}
+
+std::unique_ptr<CommitMark> CommitMark::Open(const std::string& directory, absl::string_view store_id,
+                                             uint64_t committed) {
+  if (!IsTmpfs(directory)) return nullptr;
+  const std::string path = CommitMarkPath(directory, store_id);
+  const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+  if (fd < 0) return nullptr;
+  std::unique_ptr<CommitMark> mark(new CommitMark(fd));
+  struct stat file {};
+  const bool is_usable = fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == geteuid() &&
+                         flock(fd, LOCK_EX | LOCK_NB) == 0;
+  if (!is_usable) return nullptr;
+  Numbers last;
+  mark->is_latest_ = pread(fd, &last, sizeof(last), 0) == sizeof(last) &&
+                     (committed == last.committed || committed == last.upcoming);
+  // Deletes the old number. Otherwise, commits that are not marked could bring an older copy to this number.
+  if (!mark->is_latest_ && ftruncate(fd, 0) != 0) return nullptr;
+  return mark;
+}
+
+CommitMark::~CommitMark() {
+  close(fd_);
+}
+
+// If the tmpfs is full, the mark becomes empty, and the next process does not know whether its store is the
+// latest.
+void CommitMark::Write(Numbers numbers) {
+  if (pwrite(fd_, &numbers, sizeof(numbers), 0) == sizeof(numbers)) return;
+  (void)!ftruncate(fd_, 0);  // Needs no memory, so it does not fail.
+}
 
 // All reads: of the present data or of a snapshot, and with or without the disk.
 class RocksDbStorage::Reader : public Store {

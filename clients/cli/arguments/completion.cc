@@ -316,29 +316,6 @@ end
       {{"@FUNCTION@", function}, {"@PROGRAM@", program}, {"@PATHS@", paths}, {"@VALUED@", with_value}});
 }
 
-}  // namespace
-
-std::vector<CompletionCommand> DescribeCommands(const CLI::App& app) {
-  std::vector<CompletionCommand> commands;
-  Describe(app, "", &commands);
-  return commands;
-}
-
-std::string CompletionScript(Shell shell, const std::string& program,
-                             const std::vector<CompletionCommand>& commands) {
-  switch (shell) {
-    case Shell::kBash:
-      return BashScript(program, commands);
-    case Shell::kZsh:
-      return ZshScript(program, commands);
-    case Shell::kFish:
-      return FishScript(program, commands);
-  }
-  return "";
-}
-
-namespace {
-
 bool IsPlain(char c) {
   return absl::ascii_isalnum(static_cast<unsigned char>(c)) || absl::StrContains("_-./:,=@%+", c);
 }
@@ -359,6 +336,25 @@ std::string DollarQuoted(absl::string_view word) {
 }
 
 }  // namespace
+
+std::vector<CompletionCommand> DescribeCommands(const CLI::App& app) {
+  std::vector<CompletionCommand> commands;
+  Describe(app, "", &commands);
+  return commands;
+}
+
+std::string CompletionScript(Shell shell, const std::string& program,
+                             const std::vector<CompletionCommand>& commands) {
+  switch (shell) {
+    case Shell::kBash:
+      return BashScript(program, commands);
+    case Shell::kZsh:
+      return ZshScript(program, commands);
+    case Shell::kFish:
+      return FishScript(program, commands);
+  }
+  return "";
+}
 
 std::string ShellQuote(absl::string_view word) {
   if (!word.empty() && std::all_of(word.begin(), word.end(), IsPlain)) return std::string(word);

@@ -135,40 +135,6 @@ absl::Status CheckFault(const RawFunctionArguments& raw, FunctionArguments* argu
   return absl::OkStatus();
 }
 
-}  // namespace
-
-void AddServerOption(CLI::App* app, RawFunctionArguments* raw) {
-  app->add_option("--server", raw->arguments.server_list,
-                  "Connect to these function servers, separated by commas; a call that may have run is "
-                  "retried only at "
-                  "servers with the same request store")
-      ->envname("LAMPPOST_SERVER")
-      ->type_name("LIST")
-      ->capture_default_str();
-}
-
-void AddFunctionVerbs(CLI::App* app, RawFunctionArguments* raw) {
-  AddCall(app, raw);
-  AddCalls(app, &raw->arguments);
-  app->add_subcommand("functions", "List the available functions");
-  CLI::App* outcome = app->add_subcommand("outcome", "Show the outcome of a call");
-  outcome->add_option("REQUEST_ID", raw->arguments.request_id, "The request id of the call")->required();
-  outcome->footer(kOutcomeFooter);
-  AddFaultVerbs(app, raw);
-}
-
-absl::Status CheckFunctionArguments(RawFunctionArguments* raw) {
-  FunctionArguments* arguments = &raw->arguments;
-  absl::StatusOr<std::vector<Address>> servers = ParseAddresses(arguments->server_list);
-  if (!servers.ok()) return Wrong("--server", servers.status().message());
-  arguments->servers = *std::move(servers);
-  if (raw->stream) arguments->form = CallForm::kStream;
-  if (raw->retries >= 0) arguments->retries = raw->retries;
-  return CheckFault(*raw, arguments);
-}
-
-namespace {
-
 constexpr char kLinkFaultFooter[] =
     R"(Link faults affect the messages between nodes, which must have been started with --enable-faults. A
 fault applies to both directions unless --one-way is given, and lasts until it is cleared or --for has
@@ -269,6 +235,36 @@ absl::Status CheckEnds(const LinkFaultArguments& arguments) {
 }
 
 }  // namespace
+
+void AddServerOption(CLI::App* app, RawFunctionArguments* raw) {
+  app->add_option("--server", raw->arguments.server_list,
+                  "Connect to these function servers, separated by commas; a call that may have run is "
+                  "retried only at "
+                  "servers with the same request store")
+      ->envname("LAMPPOST_SERVER")
+      ->type_name("LIST")
+      ->capture_default_str();
+}
+
+void AddFunctionVerbs(CLI::App* app, RawFunctionArguments* raw) {
+  AddCall(app, raw);
+  AddCalls(app, &raw->arguments);
+  app->add_subcommand("functions", "List the available functions");
+  CLI::App* outcome = app->add_subcommand("outcome", "Show the outcome of a call");
+  outcome->add_option("REQUEST_ID", raw->arguments.request_id, "The request id of the call")->required();
+  outcome->footer(kOutcomeFooter);
+  AddFaultVerbs(app, raw);
+}
+
+absl::Status CheckFunctionArguments(RawFunctionArguments* raw) {
+  FunctionArguments* arguments = &raw->arguments;
+  absl::StatusOr<std::vector<Address>> servers = ParseAddresses(arguments->server_list);
+  if (!servers.ok()) return Wrong("--server", servers.status().message());
+  arguments->servers = *std::move(servers);
+  if (raw->stream) arguments->form = CallForm::kStream;
+  if (raw->retries >= 0) arguments->retries = raw->retries;
+  return CheckFault(*raw, arguments);
+}
 
 absl::StatusOr<double> ParseShare(absl::string_view text) {
   absl::string_view number = text;

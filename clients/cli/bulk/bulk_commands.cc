@@ -123,45 +123,6 @@ int Load(Context* context, int fd) {
   return context->Print(Summary(end, context->time().NowMs() - started_ms, context->arguments().format));
 }
 
-}  // namespace
-
-int RunLoad(Context* context) {
-  const std::string& path = context->arguments().file;
-  if (path == "-") return Load(context, context->io().in_fd);
-  const absl::StatusOr<int> fd = OpenForReading(path);
-  if (!fd.ok()) return context->ReportUsage(fd.status().message());
-  return Load(context, *fd);
-}
-
-std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
-  if (context->io().progress == ProgressBar::kOff || !context->arguments().prefix.empty())
-    return std::nullopt;
-  client::CallOptions call;
-  call.timeout_ms = std::min(context->RemainingMs().value_or(kDefaultTimeoutMs), kDefaultTimeoutMs);
-  const auto status = client->Status(call);
-  return status.ok() ? std::optional<uint64_t>(status.response.keys()) : std::nullopt;
-}
-
-Failure ReadPages(Context* context, client::Client* client, const std::string& key,
-                  absl::FunctionRef<absl::Status(kv::v1::GetResponse* page, bool is_first)> take) {
-  kv::v1::GetRequest request;
-  request.set_key(key);
-  request.set_as_elements(true);
-  while (true) {
-    const bool is_first = request.page_token().empty();
-    auto page = client->GetPage(request, {context->RemainingMs()});
-    request.set_page_token(page.ok() ? page.response.next_page_token() : "");
-    if (ErrorReason(page.status) == reasons::kWrongType && !is_first) continue;
-    if (!page.ok()) return FailureOf(page);
-    if (!page.response.found()) return {};
-    const absl::Status status = take(&page.response, is_first || !page.response.has_elements());
-    if (!status.ok() || request.page_token().empty()) return {status};
-  }
-}
-
-// The dump command.
-namespace {
-
 constexpr uint32_t kPageKeys = 10'000;
 
 struct DumpEnd {
@@ -223,25 +184,6 @@ DumpEnd Dump(Context* context, AtomicFile* file) {
   end.failure = FailureOf(scan.end());
   return end;
 }
-
-}  // namespace
-
-int RunDump(Context* context) {
-  const Arguments& arguments = context->arguments();
-  auto file = AtomicFile::Create(arguments.file);
-  if (!file.ok()) return context->ReportUsage(file.status().message());
-  DumpEnd end = Dump(context, file->get());
-  if (end.failure.status.ok()) end.failure = Failure{(*file)->Commit()};
-  if (!end.failure.status.ok()) return context->Report(end.failure);
-  std::string summary =
-      absl::StrCat("dumped ", end.keys, end.keys == 1 ? " key" : " keys", " to ", arguments.file);
-  if (arguments.format == OutputFormat::kRaw) summary = absl::StrCat(end.keys);
-  if (arguments.format == OutputFormat::kJson)
-    summary = Line({{"keys", end.keys}, {"bytes", end.bytes}, {"file", arguments.file}});
-  return context->PrintSummary(arguments.file, summary + "\n");
-}
-
-namespace {
 
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 
@@ -307,6 +249,56 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
 }
 
 }  // namespace
+
+int RunLoad(Context* context) {
+  const std::string& path = context->arguments().file;
+  if (path == "-") return Load(context, context->io().in_fd);
+  const absl::StatusOr<int> fd = OpenForReading(path);
+  if (!fd.ok()) return context->ReportUsage(fd.status().message());
+  return Load(context, *fd);
+}
+
+std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
+  if (context->io().progress == ProgressBar::kOff || !context->arguments().prefix.empty())
+    return std::nullopt;
+  client::CallOptions call;
+  call.timeout_ms = std::min(context->RemainingMs().value_or(kDefaultTimeoutMs), kDefaultTimeoutMs);
+  const auto status = client->Status(call);
+  return status.ok() ? std::optional<uint64_t>(status.response.keys()) : std::nullopt;
+}
+
+Failure ReadPages(Context* context, client::Client* client, const std::string& key,
+                  absl::FunctionRef<absl::Status(kv::v1::GetResponse* page, bool is_first)> take) {
+  kv::v1::GetRequest request;
+  request.set_key(key);
+  request.set_as_elements(true);
+  while (true) {
+    const bool is_first = request.page_token().empty();
+    auto page = client->GetPage(request, {context->RemainingMs()});
+    request.set_page_token(page.ok() ? page.response.next_page_token() : "");
+    if (ErrorReason(page.status) == reasons::kWrongType && !is_first) continue;
+    if (!page.ok()) return FailureOf(page);
+    if (!page.response.found()) return {};
+    const absl::Status status = take(&page.response, is_first || !page.response.has_elements());
+    if (!status.ok() || request.page_token().empty()) return {status};
+  }
+}
+
+// The dump command.
+int RunDump(Context* context) {
+  const Arguments& arguments = context->arguments();
+  auto file = AtomicFile::Create(arguments.file);
+  if (!file.ok()) return context->ReportUsage(file.status().message());
+  DumpEnd end = Dump(context, file->get());
+  if (end.failure.status.ok()) end.failure = Failure{(*file)->Commit()};
+  if (!end.failure.status.ok()) return context->Report(end.failure);
+  std::string summary =
+      absl::StrCat("dumped ", end.keys, end.keys == 1 ? " key" : " keys", " to ", arguments.file);
+  if (arguments.format == OutputFormat::kRaw) summary = absl::StrCat(end.keys);
+  if (arguments.format == OutputFormat::kJson)
+    summary = Line({{"keys", end.keys}, {"bytes", end.bytes}, {"file", arguments.file}});
+  return context->PrintSummary(arguments.file, summary + "\n");
+}
 
 size_t ValueBytes(const kv::v1::Value& value) {
   return value.text().size() + value.data().size();

@@ -121,6 +121,16 @@ void ReportCommands(const RedisInfo& info, CopyReport* report) {
   }
 }
 
+void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
+  const bool is_replaced = absl::EndsWith(policy, "-lfu") || absl::EndsWith(policy, "-random");
+  // A hosted Redis may hide its limit. Without one, a node would evict nothing.
+  report->Differs(
+      absl::StrCat("maxmemory-policy ", policy),
+      absl::StrCat("start the nodes with --redis-maxmemory ",
+                   bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max), " --redis-maxmemory-policy ", policy,
+                   is_replaced ? ", which evicts the keys that were used least recently" : ""));
+}
+
 }  // namespace
 
 absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyReport* report) {
@@ -151,20 +161,6 @@ absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyRepo
   ReportInfo(info, report);
   return absl::OkStatus();
 }
-
-namespace {
-
-void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* report) {
-  const bool is_replaced = absl::EndsWith(policy, "-lfu") || absl::EndsWith(policy, "-random");
-  // A hosted Redis may hide its limit. Without one, a node would evict nothing.
-  report->Differs(
-      absl::StrCat("maxmemory-policy ", policy),
-      absl::StrCat("start the nodes with --redis-maxmemory ",
-                   bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max), " --redis-maxmemory-policy ", policy,
-                   is_replaced ? ", which evicts the keys that were used least recently" : ""));
-}
-
-}  // namespace
 
 void SurveyUse(const RedisInfo& info, CopyReport* report) {
   ReportCommands(info, report);

@@ -523,23 +523,6 @@ int Remove(Context* context, client::AdminClient* client) {
   return context->Print(result.response, FormatRemoved(arguments.node_id, context->arguments().format));
 }
 
-}  // namespace
-
-int RunMember(Context* context) {
-  const auto client = context->MakeAdminClient();
-  switch (context->arguments().member.action) {
-    case MemberAction::kList:
-      return List(context, client.get());
-    case MemberAction::kAdd:
-      return Add(context, client.get());
-    case MemberAction::kRemove:
-      return Remove(context, client.get());
-  }
-  return kExitUsage;
-}
-
-namespace {
-
 // Returns nullopt for the node itself, and for other members that are not among its peers.
 std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v1::StatusResponse& status) {
   if (member.self() || member.state() == kv::v1::MEMBER_STATE_REMOVED) return std::nullopt;
@@ -558,6 +541,19 @@ std::string Answered(const kv::v1::Member& member, absl::Time now) {
 }
 
 }  // namespace
+
+int RunMember(Context* context) {
+  const auto client = context->MakeAdminClient();
+  switch (context->arguments().member.action) {
+    case MemberAction::kList:
+      return List(context, client.get());
+    case MemberAction::kAdd:
+      return Add(context, client.get());
+    case MemberAction::kRemove:
+      return Remove(context, client.get());
+  }
+  return kExitUsage;
+}
 
 std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result,
                           const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,

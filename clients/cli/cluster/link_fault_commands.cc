@@ -269,45 +269,6 @@ std::vector<std::string> RelaysBetween(const FaultList& from, const FaultList& t
   return relays;
 }
 
-}  // namespace
-
-std::string RelayNote(const LinkFaultArguments& requested, const std::vector<FaultList>& answers) {
-  const auto find = [&answers](const std::string& node_id) {
-    return std::find_if(answers.begin(), answers.end(),
-                        [&node_id](const FaultList& each) { return each.node_id == node_id; });
-  };
-  const auto from = find(requested.from);
-  const auto to = find(requested.to);
-  if (from == answers.end() || to == answers.end()) return "";
-  const std::vector<std::string> relays = RelaysBetween(*from, *to, answers);
-  if (relays.empty()) return "";
-  const std::string names = absl::StrJoin(relays, " and ");
-  return absl::StrCat("Note: ", Printable(to->node_id), " still receives the writes of ",
-                      Printable(from->node_id), " after a second or two, relayed by ", names, ".\nTo ",
-                      requested.effect == LinkEffect::kCut ? "cut" : "delay", " all ways to ",
-                      Printable(to->node_id), ", repeat the command with ",
-                      relays.size() > 1 ? "each of " : "", names, " instead of ", Printable(from->node_id),
-                      ".\n");
-}
-
-int RunFaultLink(Context* context) {
-  const LinkFaultArguments& arguments = context->arguments().link_fault;
-  const absl::StatusOr<Directory> directory = Directory::Fetch(context);
-  if (!directory.ok()) return context->Report(directory.status());
-  if (arguments.action == LinkFaultAction::kList) return List(context, *directory);
-  if (arguments.from.empty()) return Clear(context, AllOf(*directory));
-  absl::StatusOr<std::vector<Way>> ways = WaysOf(arguments, *directory);
-  if (!ways.ok()) return context->Report(ways.status());
-  if (arguments.action == LinkFaultAction::kClear) return Clear(context, *ways);
-  const int exit_code = Set(context, *std::move(ways));
-  const bool is_for_people = context->arguments().format == OutputFormat::kTable;
-  if (exit_code == kExitDone && is_for_people && !arguments.to.empty() && IsSlowerThanRelay(arguments.fault))
-    *context->io().err << RelayNote(arguments, FetchFaults(context, AllOf(*directory))) << std::flush;
-  return exit_code;
-}
-
-namespace {
-
 // Formats a duration without rounding, unlike FormatDurationMs.
 std::string ExactDuration(uint64_t duration_ms) {
   return absl::FormatDuration(absl::Milliseconds(static_cast<int64_t>(duration_ms)));
@@ -375,6 +336,41 @@ std::string Table(const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse>>&
 }
 
 }  // namespace
+
+std::string RelayNote(const LinkFaultArguments& requested, const std::vector<FaultList>& answers) {
+  const auto find = [&answers](const std::string& node_id) {
+    return std::find_if(answers.begin(), answers.end(),
+                        [&node_id](const FaultList& each) { return each.node_id == node_id; });
+  };
+  const auto from = find(requested.from);
+  const auto to = find(requested.to);
+  if (from == answers.end() || to == answers.end()) return "";
+  const std::vector<std::string> relays = RelaysBetween(*from, *to, answers);
+  if (relays.empty()) return "";
+  const std::string names = absl::StrJoin(relays, " and ");
+  return absl::StrCat("Note: ", Printable(to->node_id), " still receives the writes of ",
+                      Printable(from->node_id), " after a second or two, relayed by ", names, ".\nTo ",
+                      requested.effect == LinkEffect::kCut ? "cut" : "delay", " all ways to ",
+                      Printable(to->node_id), ", repeat the command with ",
+                      relays.size() > 1 ? "each of " : "", names, " instead of ", Printable(from->node_id),
+                      ".\n");
+}
+
+int RunFaultLink(Context* context) {
+  const LinkFaultArguments& arguments = context->arguments().link_fault;
+  const absl::StatusOr<Directory> directory = Directory::Fetch(context);
+  if (!directory.ok()) return context->Report(directory.status());
+  if (arguments.action == LinkFaultAction::kList) return List(context, *directory);
+  if (arguments.from.empty()) return Clear(context, AllOf(*directory));
+  absl::StatusOr<std::vector<Way>> ways = WaysOf(arguments, *directory);
+  if (!ways.ok()) return context->Report(ways.status());
+  if (arguments.action == LinkFaultAction::kClear) return Clear(context, *ways);
+  const int exit_code = Set(context, *std::move(ways));
+  const bool is_for_people = context->arguments().format == OutputFormat::kTable;
+  if (exit_code == kExitDone && is_for_people && !arguments.to.empty() && IsSlowerThanRelay(arguments.fault))
+    *context->io().err << RelayNote(arguments, FetchFaults(context, AllOf(*directory))) << std::flush;
+  return exit_code;
+}
 
 std::string LinkFaultText(const LinkFault& fault) {
   if (fault.pause()) return "pause";

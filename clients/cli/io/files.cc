@@ -112,6 +112,36 @@ absl::StatusOr<kv::v1::Session> Read(const LockedFile& file, const std::string& 
   return session;
 }
 
+absl::Status OpenError(const std::string& path) {
+  return absl::InvalidArgumentError(absl::StrCat("cannot write ", path, ": ", strerror(errno)));
+}
+
+// Gives the file the default permissions. mkostemp creates files that only their owner can access.
+void UseDefaultMode(int fd) {
+  const mode_t mask = umask(0);
+  umask(mask);
+  fchmod(fd, 0666 & ~mask);
+}
+
+std::string DirectoryOf(const std::string& path) {
+  const size_t slash = path.rfind('/');
+  if (slash == std::string::npos) return ".";
+  return slash == 0 ? "/" : path.substr(0, slash);
+}
+
+// Gives an unnamed file a temporary name in the target's directory, and returns this name. On errors, sets
+// errno and returns an empty string.
+std::string Link(int fd, const std::string& target) {
+  constexpr int kNamesMax = 100;
+  const std::string source = absl::StrCat("/proc/self/fd/", fd);
+  for (int i = 0; i < kNamesMax; ++i) {
+    std::string name = absl::StrCat(target, ".", getpid(), ".", i);
+    if (linkat(AT_FDCWD, source.c_str(), AT_FDCWD, name.c_str(), AT_SYMLINK_FOLLOW) == 0) return name;
+    if (errno != EEXIST) break;
+  }
+  return "";
+}
+
 }  // namespace
 
 std::string SessionText(const kv::v1::Session& session) {
@@ -159,40 +189,6 @@ absl::Status AddToSessionFile(const std::string& path, const kv::v1::Session& se
   if (absl::Status status = (*next)->Append(SessionText(all.Get())); !status.ok()) return status;
   return (*next)->Commit();
 }
-
-namespace {
-
-absl::Status OpenError(const std::string& path) {
-  return absl::InvalidArgumentError(absl::StrCat("cannot write ", path, ": ", strerror(errno)));
-}
-
-// Gives the file the default permissions. mkostemp creates files that only their owner can access.
-void UseDefaultMode(int fd) {
-  const mode_t mask = umask(0);
-  umask(mask);
-  fchmod(fd, 0666 & ~mask);
-}
-
-std::string DirectoryOf(const std::string& path) {
-  const size_t slash = path.rfind('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
-// Gives an unnamed file a temporary name in the target's directory, and returns this name. On errors, sets
-// errno and returns an empty string.
-std::string Link(int fd, const std::string& target) {
-  constexpr int kNamesMax = 100;
-  const std::string source = absl::StrCat("/proc/self/fd/", fd);
-  for (int i = 0; i < kNamesMax; ++i) {
-    std::string name = absl::StrCat(target, ".", getpid(), ".", i);
-    if (linkat(AT_FDCWD, source.c_str(), AT_FDCWD, name.c_str(), AT_SYMLINK_FOLLOW) == 0) return name;
-    if (errno != EEXIST) break;
-  }
-  return "";
-}
-
-}  // namespace
 
 bool IsStandardOutput(const std::string& path) {
   struct stat file = {}, out = {};

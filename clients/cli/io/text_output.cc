@@ -25,6 +25,39 @@ const char* EscapeOf(Style style) {
   return "";
 }
 
+absl::Status NotADuration(absl::string_view text) {
+  return absl::InvalidArgumentError(absl::StrCat(
+      "'", text, "' is not a duration: write a number with a unit, such as 500ms, 10s, 1m or 1m30s"));
+}
+
+constexpr int64_t kTtlMsMax = int64_t{3650} * 24 * 3600 * 1000;
+
+absl::StatusOr<int64_t> Parse(absl::string_view text, int64_t max_ms, absl::string_view max_text) {
+  absl::Duration duration;
+  // Abseil also accepts "inf" and signs.
+  if (text.empty() || text[0] < '0' || text[0] > '9' || !absl::ParseDuration(text, &duration)) {
+    return NotADuration(text);
+  }
+  if (duration < absl::Milliseconds(1)) {
+    return absl::InvalidArgumentError(absl::StrCat("'", text, "' is less than 1ms"));
+  }
+  if (duration > absl::Milliseconds(max_ms)) {
+    return absl::InvalidArgumentError(absl::StrCat("'", text, "' is more than ", max_text));
+  }
+  return absl::ToInt64Milliseconds(duration);
+}
+
+std::string Amount(ProgressUnit unit, uint64_t amount) {
+  if (unit == ProgressUnit::kKeys) return absl::StrCat(amount);
+  return absl::StrFormat("%.1f MiB", static_cast<double>(amount) / (1 << 20));
+}
+
+std::string Rate(uint64_t keys, int64_t elapsed_ms) {
+  const double rate =
+      static_cast<double>(keys) * 1000 / static_cast<double>(std::max<int64_t>(1, elapsed_ms));
+  return rate < 1000 ? absl::StrFormat("%.0f keys/s", rate) : absl::StrFormat("%.1fk keys/s", rate / 1000);
+}
+
 }  // namespace
 
 std::string Styled(absl::string_view text, Style style, Colour colour) {
@@ -60,32 +93,6 @@ std::string TextTable::Render(Colour colour, size_t column_width_max) const {
   return text;
 }
 
-namespace {
-
-absl::Status NotADuration(absl::string_view text) {
-  return absl::InvalidArgumentError(absl::StrCat(
-      "'", text, "' is not a duration: write a number with a unit, such as 500ms, 10s, 1m or 1m30s"));
-}
-
-constexpr int64_t kTtlMsMax = int64_t{3650} * 24 * 3600 * 1000;
-
-absl::StatusOr<int64_t> Parse(absl::string_view text, int64_t max_ms, absl::string_view max_text) {
-  absl::Duration duration;
-  // Abseil also accepts "inf" and signs.
-  if (text.empty() || text[0] < '0' || text[0] > '9' || !absl::ParseDuration(text, &duration)) {
-    return NotADuration(text);
-  }
-  if (duration < absl::Milliseconds(1)) {
-    return absl::InvalidArgumentError(absl::StrCat("'", text, "' is less than 1ms"));
-  }
-  if (duration > absl::Milliseconds(max_ms)) {
-    return absl::InvalidArgumentError(absl::StrCat("'", text, "' is more than ", max_text));
-  }
-  return absl::ToInt64Milliseconds(duration);
-}
-
-}  // namespace
-
 absl::StatusOr<int64_t> ParseDurationMs(absl::string_view text) {
   return Parse(text, kDurationMsMax, "a week");
 }
@@ -108,21 +115,6 @@ std::string FormatDurationMs(int64_t duration_ms) {
   if (seconds < 86'400) return absl::StrCat(seconds / 3600, "h", seconds / 60 % 60, "m");
   return absl::StrCat(seconds / 86'400, "d", seconds / 3600 % 24, "h");
 }
-
-namespace {
-
-std::string Amount(ProgressUnit unit, uint64_t amount) {
-  if (unit == ProgressUnit::kKeys) return absl::StrCat(amount);
-  return absl::StrFormat("%.1f MiB", static_cast<double>(amount) / (1 << 20));
-}
-
-std::string Rate(uint64_t keys, int64_t elapsed_ms) {
-  const double rate =
-      static_cast<double>(keys) * 1000 / static_cast<double>(std::max<int64_t>(1, elapsed_ms));
-  return rate < 1000 ? absl::StrFormat("%.0f keys/s", rate) : absl::StrFormat("%.1fk keys/s", rate / 1000);
-}
-
-}  // namespace
 
 std::string Bar(double part) {
   constexpr size_t kWidth = 24;

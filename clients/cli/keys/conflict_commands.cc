@@ -154,22 +154,6 @@ int Resolve(Context* context) {
   return context->Print(last->response, FormatResolved(last->response, all.format));
 }
 
-}  // namespace
-
-int RunConflicts(Context* context) {
-  switch (context->arguments().conflicts.action) {
-    case ConflictAction::kList:
-      return List(context);
-    case ConflictAction::kWatch:
-      return RunWatch(context);
-    case ConflictAction::kResolve:
-      return Resolve(context);
-  }
-  return kExitUsage;
-}
-
-namespace {
-
 using kv::v1::Conflict;
 using kv::v1::DetailedVersion;
 
@@ -282,6 +266,18 @@ std::string DroppedText(uint64_t dropped) {
 }
 
 }  // namespace
+
+int RunConflicts(Context* context) {
+  switch (context->arguments().conflicts.action) {
+    case ConflictAction::kList:
+      return List(context);
+    case ConflictAction::kWatch:
+      return RunWatch(context);
+    case ConflictAction::kResolve:
+      return Resolve(context);
+  }
+  return kExitUsage;
+}
 
 std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {
   if (format == OutputFormat::kJson)

@@ -301,34 +301,6 @@ int CountKeys(Context* context) {
   return kExitDone;
 }
 
-}  // namespace
-
-int RunScan(Context* context) {
-  const Arguments& arguments = context->arguments();
-  if (arguments.scan_content == ScanContent::kCount) return CountKeys(context);
-  const kv::v1::ScanRequest request = ScanRequestOf(arguments);
-  const auto client = context->MakeClient();
-  client::ScanIterator scan(client.get(), request, context->RemainingMs());
-  ScanPrinter printer(context->io(), arguments.format, arguments.scan_content);
-  uint64_t printed = 0;
-  // Also stops if the output has been closed.
-  while (printed != arguments.limit && context->io().out->good() && scan.Next()) {
-    printer.Add(scan.entry());
-    ++printed;
-  }
-  if (!scan.end().ok() && printed != arguments.limit) {
-    printer.Flush();
-    *context->io().out << std::flush;
-    Failure failure = FailureOf(scan.end());
-    failure.details["keys_printed"] = printed;
-    return context->Report(failure);
-  }
-  printer.Finish();
-  return kExitDone;
-}
-
-namespace {
-
 // Adds the members that all write results have.
 template <typename Response>
 Json WriteJson(Json written, const client::Result<Response>& result) {
@@ -358,6 +330,30 @@ std::string Written(const Response& response, OutputFormat format) {
 }
 
 }  // namespace
+
+int RunScan(Context* context) {
+  const Arguments& arguments = context->arguments();
+  if (arguments.scan_content == ScanContent::kCount) return CountKeys(context);
+  const kv::v1::ScanRequest request = ScanRequestOf(arguments);
+  const auto client = context->MakeClient();
+  client::ScanIterator scan(client.get(), request, context->RemainingMs());
+  ScanPrinter printer(context->io(), arguments.format, arguments.scan_content);
+  uint64_t printed = 0;
+  // Also stops if the output has been closed.
+  while (printed != arguments.limit && context->io().out->good() && scan.Next()) {
+    printer.Add(scan.entry());
+    ++printed;
+  }
+  if (!scan.end().ok() && printed != arguments.limit) {
+    printer.Flush();
+    *context->io().out << std::flush;
+    Failure failure = FailureOf(scan.end());
+    failure.details["keys_printed"] = printed;
+    return context->Report(failure);
+  }
+  printer.Finish();
+  return kExitDone;
+}
 
 std::string ShownValue(const kv::v1::Value& value) {
   if (value.has_collection()) {

@@ -192,32 +192,6 @@ int Conclude(Context* context, const absl::Status& status, uint64_t handled, boo
   return context->Report(failure);
 }
 
-}  // namespace
-
-int RunWatch(Context* context) {
-  SignalWaiter signals;  // Before gRPC starts threads.
-  const auto client = context->MakeClient();
-  const Arguments& arguments = context->arguments();
-  WatchProgressFile progress(arguments.watch_file, arguments.watch_start, &context->time());
-  client::WatchOptions options = OptionsOf(context);
-  const auto from = progress.Open();
-  if (!from.ok()) return context->ReportUsage(from.status().message());
-  if (*from) options.session = **from;
-  client::Watcher watcher(client.get(), std::move(options));
-  EventHandler handler(context, &watcher, &progress);
-  absl::Status status;
-  std::thread reader([&] {
-    status = handler.Run();
-    signals.Wake();
-  });
-  const bool by_signal = signals.Wait() == SignalWaiter::Woken::kBySignal;
-  if (by_signal) handler.Stop();
-  reader.join();
-  return Conclude(context, status, handler.handled(), by_signal);
-}
-
-namespace {
-
 std::string EventLine(const kv::v1::WatchEvent& event) {
   Json object = {{"event", EventName(event)}, {"key", event.key()}};
   AddValue(event.value(), &object);
@@ -225,30 +199,6 @@ std::string EventLine(const kv::v1::WatchEvent& event) {
   if (event.has_expires_at()) object["expires_at"] = TimeText(event.expires_at());
   return absl::StrCat(Line(object), "\n");
 }
-
-}  // namespace
-
-const char* EventName(const kv::v1::WatchEvent& event) {
-  return event.deleted() ? "delete" : "put";
-}
-
-std::string FormatEvent(const kv::v1::WatchEvent& event, OutputFormat format, Colour colour) {
-  if (event.has_conflict()) return FormatConflict(event.conflict(), format, colour);
-  if (format == OutputFormat::kJson) return EventLine(event);
-  const bool raw = format == OutputFormat::kRaw;
-  const std::string value = raw ? RawValue(event.value()) : ShownValue(event.value());
-  if (raw) {
-    return event.has_value() ? absl::StrCat(EventName(event), "\t", event.key(), "\t", value, "\n")
-                             : absl::StrCat(EventName(event), "\t", event.key(), "\n");
-  }
-  std::string line = absl::StrCat(
-      event.deleted() ? Styled("delete", Style::kBusy, colour) : Styled("put   ", Style::kGood, colour), "  ",
-      Printable(event.key()));
-  if (event.has_value()) absl::StrAppend(&line, "  ", Printable(value));
-  return absl::StrCat(line, "  ", Printable(ToString(FromProto(event.version()))), "\n");
-}
-
-namespace {
 
 absl::Status CommandError(absl::string_view what) {
   return MakeError(absl::StatusCode::kUnavailable, reasons::kCommandFailed, what);
@@ -302,6 +252,48 @@ int Spawn(const std::string& command, const kv::v1::WatchEvent& event, int input
 }
 
 }  // namespace
+
+int RunWatch(Context* context) {
+  SignalWaiter signals;  // Before gRPC starts threads.
+  const auto client = context->MakeClient();
+  const Arguments& arguments = context->arguments();
+  WatchProgressFile progress(arguments.watch_file, arguments.watch_start, &context->time());
+  client::WatchOptions options = OptionsOf(context);
+  const auto from = progress.Open();
+  if (!from.ok()) return context->ReportUsage(from.status().message());
+  if (*from) options.session = **from;
+  client::Watcher watcher(client.get(), std::move(options));
+  EventHandler handler(context, &watcher, &progress);
+  absl::Status status;
+  std::thread reader([&] {
+    status = handler.Run();
+    signals.Wake();
+  });
+  const bool by_signal = signals.Wait() == SignalWaiter::Woken::kBySignal;
+  if (by_signal) handler.Stop();
+  reader.join();
+  return Conclude(context, status, handler.handled(), by_signal);
+}
+
+const char* EventName(const kv::v1::WatchEvent& event) {
+  return event.deleted() ? "delete" : "put";
+}
+
+std::string FormatEvent(const kv::v1::WatchEvent& event, OutputFormat format, Colour colour) {
+  if (event.has_conflict()) return FormatConflict(event.conflict(), format, colour);
+  if (format == OutputFormat::kJson) return EventLine(event);
+  const bool raw = format == OutputFormat::kRaw;
+  const std::string value = raw ? RawValue(event.value()) : ShownValue(event.value());
+  if (raw) {
+    return event.has_value() ? absl::StrCat(EventName(event), "\t", event.key(), "\t", value, "\n")
+                             : absl::StrCat(EventName(event), "\t", event.key(), "\n");
+  }
+  std::string line = absl::StrCat(
+      event.deleted() ? Styled("delete", Style::kBusy, colour) : Styled("put   ", Style::kGood, colour), "  ",
+      Printable(event.key()));
+  if (event.has_value()) absl::StrAppend(&line, "  ", Printable(value));
+  return absl::StrCat(line, "  ", Printable(ToString(FromProto(event.version()))), "\n");
+}
 
 absl::Status RunEventCommand(const std::string& command, const kv::v1::WatchEvent& event) {
   InputFile input;

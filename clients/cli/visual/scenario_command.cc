@@ -164,6 +164,26 @@ int ReportFailed(Context* context, const absl::Status& status) {
   return context->Report(failure);
 }
 
+constexpr size_t kScenarioNodes = 3;
+constexpr int64_t kScenarioCallTimeoutMs = 3000;
+constexpr int64_t kPollMs = 20;
+// Faults end by themselves after this time, even if this process is killed.
+constexpr uint64_t kFaultDurationMs = 60'000;
+
+client::CallOptions ShortCall() {
+  client::CallOptions call;
+  call.timeout_ms = kScenarioCallTimeoutMs;
+  return call;
+}
+
+absl::Status FailedPrecondition(const char* reason, const std::string& what) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reason, what);
+}
+
+absl::Status Cancelled() {
+  return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted, "the scenario was interrupted");
+}
+
 }  // namespace
 
 int RunScenario(Context* context) {
@@ -186,30 +206,6 @@ int RunScenario(Context* context) {
   scenario_thread.join();
   return status.ok() ? kExitDone : ReportFailed(context, status);
 }
-
-namespace {
-
-constexpr size_t kScenarioNodes = 3;
-constexpr int64_t kScenarioCallTimeoutMs = 3000;
-constexpr int64_t kPollMs = 20;
-// Faults end by themselves after this time, even if this process is killed.
-constexpr uint64_t kFaultDurationMs = 60'000;
-
-client::CallOptions ShortCall() {
-  client::CallOptions call;
-  call.timeout_ms = kScenarioCallTimeoutMs;
-  return call;
-}
-
-absl::Status FailedPrecondition(const char* reason, const std::string& what) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, reason, what);
-}
-
-absl::Status Cancelled() {
-  return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted, "the scenario was interrupted");
-}
-
-}  // namespace
 
 absl::Status ScenarioRunner::UnexpectedResult(const std::string& what) {
   return FailedPrecondition(reasons::kNotAsPromised, what);

@@ -201,26 +201,6 @@ absl::StatusOr<SnapshotFacts> BuildDirectory(const RestorePlan& plan, InputFile*
   return facts;
 }
 
-}  // namespace
-
-absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {
-  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(file);
-  if (!input.ok()) return input.status();
-  return Verify(input->get(), on_progress, nullptr);
-}
-
-absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan) {
-  if (absl::Status status = CheckNodeId(plan.node_id); !status.ok()) return status;
-  if (!plan.cluster.empty()) {
-    if (absl::Status status = CheckCluster(plan.cluster); !status.ok()) return status;
-  }
-  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(plan.file);
-  if (!input.ok()) return input.status();
-  return BuildDirectory(plan, input->get());
-}
-
-namespace {
-
 // Stored instead of the format's version until the store is complete. The error of opening such a store
 // contains it.
 constexpr absl::string_view kUnfinished = "of an unfinished restore";
@@ -243,6 +223,22 @@ absl::Status CheckCounter(const Version& version, const DataState& snapshot) {
 }
 
 }  // namespace
+
+absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {
+  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(file);
+  if (!input.ok()) return input.status();
+  return Verify(input->get(), on_progress, nullptr);
+}
+
+absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan) {
+  if (absl::Status status = CheckNodeId(plan.node_id); !status.ok()) return status;
+  if (!plan.cluster.empty()) {
+    if (absl::Status status = CheckCluster(plan.cluster); !status.ok()) return status;
+  }
+  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(plan.file);
+  if (!input.ok()) return input.status();
+  return BuildDirectory(plan, input->get());
+}
 
 Restoration::Restoration(Identity identity, State snapshot, const StoreReader* store)
     : identity_(std::move(identity)),

@@ -193,6 +193,33 @@ void AnswerFromEngine(Driver* driver, std::unique_ptr<Call> call, Fill fill) {
   if (!refusal.ok()) Call::Fail(std::unique_ptr<Call>(owned), refusal);
 }
 
+grpc::Status ConnectionLost() {
+  return grpc::Status(grpc::StatusCode::UNAVAILABLE, "connection lost");
+}
+
+// The required role depends on the function that the request names. Callers that can have no such role are
+// rejected first, so that they cannot make the server parse their params.
+template <typename Request>
+absl::Status ParseAndAuthorize(const CallContext& call_context, const grpc::CallbackServerContext& context,
+                               const grpc::ByteBuffer& in, Request* request) {
+  absl::Status status = call_context.Authorize(context, security::Right::kCalls);
+  if (status.ok()) status = ParseMessage(in, request);
+  if (!status.ok() || call_context.gate() == nullptr) return status;
+  return call_context.gate()->AuthorizeFunction(context, request->method());
+}
+
+// Begins or rejects the call.
+template <typename Request>
+void ParseAndBegin(const CallContext& call_context, const grpc::CallbackServerContext& context,
+                   const grpc::ByteBuffer& in, CallFlow* flow) {
+  Request request;
+  absl::Status status = ParseAndAuthorize(call_context, context, in, &request);
+  if (status.ok()) status = call_context.CheckReader(context);
+  if (!status.ok()) return flow->Reject(status);
+  flow->Begin({Request::descriptor(), request.clock().counter()}, request.request_id(), ToCallInput(request),
+              in.Length());
+}
+
 }  // namespace
 
 grpc::ServerUnaryReactor* FunctionServiceImpl::Call(Context* context, const Bytes* in, Bytes* out) {
@@ -246,37 +273,6 @@ grpc::ServerUnaryReactor* FunctionServiceImpl::ListFunctions(Context* context, c
   return BeginCall<v1::ListFunctionsRequest, v1::ListFunctionsResponse>(
       parts_.call_context, context, in, out, security::Right::kCalls, list, Inspection());
 }
-
-namespace {
-
-grpc::Status ConnectionLost() {
-  return grpc::Status(grpc::StatusCode::UNAVAILABLE, "connection lost");
-}
-
-// The required role depends on the function that the request names. Callers that can have no such role are
-// rejected first, so that they cannot make the server parse their params.
-template <typename Request>
-absl::Status ParseAndAuthorize(const CallContext& call_context, const grpc::CallbackServerContext& context,
-                               const grpc::ByteBuffer& in, Request* request) {
-  absl::Status status = call_context.Authorize(context, security::Right::kCalls);
-  if (status.ok()) status = ParseMessage(in, request);
-  if (!status.ok() || call_context.gate() == nullptr) return status;
-  return call_context.gate()->AuthorizeFunction(context, request->method());
-}
-
-// Begins or rejects the call.
-template <typename Request>
-void ParseAndBegin(const CallContext& call_context, const grpc::CallbackServerContext& context,
-                   const grpc::ByteBuffer& in, CallFlow* flow) {
-  Request request;
-  absl::Status status = ParseAndAuthorize(call_context, context, in, &request);
-  if (status.ok()) status = call_context.CheckReader(context);
-  if (!status.ok()) return flow->Reject(status);
-  flow->Begin({Request::descriptor(), request.clock().counter()}, request.request_id(), ToCallInput(request),
-              in.Length());
-}
-
-}  // namespace
 
 grpc::ServerUnaryReactor* UnaryCall::Start(const CallParts& parts, grpc::CallbackServerContext* context,
                                            const grpc::ByteBuffer& in, grpc::ByteBuffer* out) {

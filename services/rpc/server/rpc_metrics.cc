@@ -112,22 +112,6 @@ void AddServer(const RpcServerFacts& server, MetricFamilies* families) {
             "Limit of the size of the calls that wait for the driver thread.", server.queued_bytes_max);
 }
 
-}  // namespace
-
-MetricFamilies RpcFamilies(const EngineFacts* engine, const RpcServerFacts& server) {
-  MetricFamilies families;
-  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", engine != nullptr ? 1 : 0);
-  AddServer(server, &families);
-  if (engine == nullptr) return families;
-  AddRuns(*engine, &families);
-  AddConcurrency(*engine, &families);
-  AddRetries(engine->counts, &families);
-  AddLoad(engine->load, &families);
-  return families;
-}
-
-namespace {
-
 // Prometheus itself waits ten seconds by default.
 constexpr absl::Duration kDriverTimeout = absl::Seconds(1);
 
@@ -145,6 +129,18 @@ EngineFacts FactsOf(const Engine& engine) {
 }
 
 }  // namespace
+
+MetricFamilies RpcFamilies(const EngineFacts* engine, const RpcServerFacts& server) {
+  MetricFamilies families;
+  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", engine != nullptr ? 1 : 0);
+  AddServer(server, &families);
+  if (engine == nullptr) return families;
+  AddRuns(*engine, &families);
+  AddConcurrency(*engine, &families);
+  AddRetries(engine->counts, &families);
+  AddLoad(engine->load, &families);
+  return families;
+}
 
 RpcMetrics::RpcMetrics(RpcMetricsParts parts)
     : parts_(std::move(parts)),

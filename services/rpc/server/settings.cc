@@ -141,6 +141,16 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
   return settings;
 }
 
+constexpr uint64_t kCacheBytes = uint64_t{32} << 20;  // For the block cache and each of the two memtables.
+
+// Uses a subdirectory, because the data directory has other contents, too.
+std::unique_ptr<RequestStore> MakeRocksDb(const std::string& data_directory) {
+  kv::RocksDbOptions options;
+  options.block_cache_bytes = kCacheBytes;
+  options.memtable_bytes = kCacheBytes;
+  return std::make_unique<RocksDbRequestStore>(absl::StrCat(data_directory, "/requests"), options);
+}
+
 }  // namespace
 
 absl::StatusOr<StoreChoice> ParseStoreChoice(absl::string_view text) {
@@ -181,20 +191,6 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());
   return *std::move(settings);
 }
-
-namespace {
-
-constexpr uint64_t kCacheBytes = uint64_t{32} << 20;  // For the block cache and each of the two memtables.
-
-// Uses a subdirectory, because the data directory has other contents, too.
-std::unique_ptr<RequestStore> MakeRocksDb(const std::string& data_directory) {
-  kv::RocksDbOptions options;
-  options.block_cache_bytes = kCacheBytes;
-  options.memtable_bytes = kCacheBytes;
-  return std::make_unique<RocksDbRequestStore>(absl::StrCat(data_directory, "/requests"), options);
-}
-
-}  // namespace
 
 std::unique_ptr<RequestStore> MakeRequestStore(const Settings& settings) {
   switch (settings.store.kind) {

@@ -44,16 +44,6 @@ void ReleaseFreeMemory() {
   }
 }
 
-}  // namespace
-
-absl::Duration ProcessorTime() {
-  timespec used = {};
-  clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
-  return absl::DurationFromTimespec(used);
-}
-
-namespace {
-
 // Returns 0 if the descriptor is not a socket.
 uint64_t CookieOf(int fd) {
   uint64_t cookie = 0;
@@ -119,6 +109,12 @@ void SetCork(int fd, int is_on) {
 }
 
 }  // namespace
+
+absl::Duration ProcessorTime() {
+  timespec used = {};
+  clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
+  return absl::DurationFromTimespec(used);
+}
 
 std::string PeerOf(int fd) {
   sockaddr_storage storage = {};

@@ -164,70 +164,6 @@ void ReadFields(const Collection& collection, const v1::GetRequest& request, con
   std::sort(members->begin(), members->end());
 }
 
-}  // namespace
-
-// Nothing has expired at the time 0.
-absl::StatusOr<std::optional<CollectionSummary>> Summarize(const StoreReader& snapshot,
-                                                           const std::string& key,
-                                                           absl::string_view amendments, SummaryParts parts) {
-  Transaction transaction(&snapshot, nullptr, /*now_unix_ms=*/0);
-  const std::optional<Value::Kind> kind = transaction.KindOf(key);
-  if (!transaction.status().ok()) return transaction.status();
-  if (!kind) return std::nullopt;
-  const Collection& collection = *transaction.Open(key, *kind);
-  CollectionSummary summary{{*kind, ""}, collection.size()};
-  if (!transaction.status().ok()) {
-    summary.size = DecodeAmendments(amendments, UINT64_MAX).value_or(Amendments()).size;
-    return summary;
-  }
-  if (parts.fields && HasFields(*kind) && summary.size * kBytesForAnElement <= Collection::kPageBytes) {
-    Collection::Page page = collection.ReadPage();
-    if (page.next_position == 0) summary.value = std::move(page.value);
-  }
-  if (parts.element_bytes) summary.element_bytes = EstimateElementBytes(key, collection);
-  summary.read_bytes = transaction.memory_bytes();
-  if (!transaction.status().ok()) return transaction.status();
-  return summary;
-}
-
-absl::Status CompleteHeader(const StoreReader& snapshot, const std::string& key, SummaryParts parts,
-                            Version* version) {
-  if (!version->IsHeader()) return absl::OkStatus();
-  absl::StatusOr<std::optional<CollectionSummary>> summary =
-      Summarize(snapshot, key, version->amendments, parts);
-  if (!summary.ok()) return summary.status();
-  version->value.reset();
-  if (!*summary) return absl::OkStatus();
-  Amendments amendments = AmendmentsOf(*version);
-  amendments.size = (*summary)->size;
-  version->amendments = EncodeAmendments(amendments);
-  version->value = std::move((*summary)->value);
-  return absl::OkStatus();
-}
-
-absl::Status ReadCollection(const StoreReader& snapshot, const v1::GetRequest& request,
-                            v1::GetResponse* response) {
-  Transaction transaction(&snapshot, nullptr, /*now_unix_ms=*/0);
-  const std::optional<Value::Kind> kind = transaction.KindOf(request.key());
-  if (!kind) return transaction.status();
-  const absl::StatusOr<PageRange> range = RangeOfPage(request, *kind);
-  if (!range.ok()) return range.status();
-  const bool selects_fields = !request.fields().empty();
-  if (selects_fields && !HasFields(*kind)) return WrongType(request.key(), *kind, "a map or a set");
-  const Collection& collection = *transaction.Open(request.key(), *kind);
-  response->set_found(true);
-  response->set_size(collection.size());
-  if (selects_fields || (HasFields(*kind) && !request.as_elements())) {
-    ReadFields(collection, request, *range, response);
-  } else {
-    ToProto({*kind, ""}, collection.size(), response->mutable_value());
-    if (request.as_elements()) ReadElements(collection, *range, response);
-  }
-  return transaction.status();
-}
-
-namespace {
-
 // A checked LoadOperation.
 struct Load {
   Value::Kind kind = Value::Kind::kMap;
@@ -335,6 +271,66 @@ struct LoadBatch {
 };
 
 }  // namespace
+
+// Nothing has expired at the time 0.
+absl::StatusOr<std::optional<CollectionSummary>> Summarize(const StoreReader& snapshot,
+                                                           const std::string& key,
+                                                           absl::string_view amendments, SummaryParts parts) {
+  Transaction transaction(&snapshot, nullptr, /*now_unix_ms=*/0);
+  const std::optional<Value::Kind> kind = transaction.KindOf(key);
+  if (!transaction.status().ok()) return transaction.status();
+  if (!kind) return std::nullopt;
+  const Collection& collection = *transaction.Open(key, *kind);
+  CollectionSummary summary{{*kind, ""}, collection.size()};
+  if (!transaction.status().ok()) {
+    summary.size = DecodeAmendments(amendments, UINT64_MAX).value_or(Amendments()).size;
+    return summary;
+  }
+  if (parts.fields && HasFields(*kind) && summary.size * kBytesForAnElement <= Collection::kPageBytes) {
+    Collection::Page page = collection.ReadPage();
+    if (page.next_position == 0) summary.value = std::move(page.value);
+  }
+  if (parts.element_bytes) summary.element_bytes = EstimateElementBytes(key, collection);
+  summary.read_bytes = transaction.memory_bytes();
+  if (!transaction.status().ok()) return transaction.status();
+  return summary;
+}
+
+absl::Status CompleteHeader(const StoreReader& snapshot, const std::string& key, SummaryParts parts,
+                            Version* version) {
+  if (!version->IsHeader()) return absl::OkStatus();
+  absl::StatusOr<std::optional<CollectionSummary>> summary =
+      Summarize(snapshot, key, version->amendments, parts);
+  if (!summary.ok()) return summary.status();
+  version->value.reset();
+  if (!*summary) return absl::OkStatus();
+  Amendments amendments = AmendmentsOf(*version);
+  amendments.size = (*summary)->size;
+  version->amendments = EncodeAmendments(amendments);
+  version->value = std::move((*summary)->value);
+  return absl::OkStatus();
+}
+
+absl::Status ReadCollection(const StoreReader& snapshot, const v1::GetRequest& request,
+                            v1::GetResponse* response) {
+  Transaction transaction(&snapshot, nullptr, /*now_unix_ms=*/0);
+  const std::optional<Value::Kind> kind = transaction.KindOf(request.key());
+  if (!kind) return transaction.status();
+  const absl::StatusOr<PageRange> range = RangeOfPage(request, *kind);
+  if (!range.ok()) return range.status();
+  const bool selects_fields = !request.fields().empty();
+  if (selects_fields && !HasFields(*kind)) return WrongType(request.key(), *kind, "a map or a set");
+  const Collection& collection = *transaction.Open(request.key(), *kind);
+  response->set_found(true);
+  response->set_size(collection.size());
+  if (selects_fields || (HasFields(*kind) && !request.as_elements())) {
+    ReadFields(collection, request, *range, response);
+  } else {
+    ToProto({*kind, ""}, collection.size(), response->mutable_value());
+    if (request.as_elements()) ReadElements(collection, *range, response);
+  }
+  return transaction.status();
+}
 
 // The messages have no maps, so equal elements have equal bytes.
 Value DigestOf(const v1::LoadOperation& load) {
