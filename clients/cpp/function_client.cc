@@ -13,9 +13,9 @@
 #include "clients/cpp/retry.h"
 #include "clients/cpp/struct_json.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
-#include "services/common/host.h"
 
 namespace lamppost::client {
 namespace {

@@ -7,8 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/common/text.h"
 #include "services/common/struct_from_json.h"
+#include "services/common/text.h"
 
 namespace lamppost::client {
 namespace {

@@ -3,10 +3,10 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <chrono>
 #include <ctime>
 #include <random>
-#include <cerrno>
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"

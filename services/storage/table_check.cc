@@ -17,8 +17,8 @@
 #include "rocksdb/sst_file_reader.h"
 #include "rocksdb/status.h"
 #include "services/common/error.h"
-#include "services/common/reasons.h"
 #include "services/common/host.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv {
 namespace {

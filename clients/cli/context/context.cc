@@ -14,10 +14,10 @@
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/text_output.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/security/secret.h"
 #include "services/security/tls.h"
-#include "services/common/host.h"
 
 namespace lamppost::cli {
 namespace {

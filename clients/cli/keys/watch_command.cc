@@ -30,10 +30,10 @@
 #include "clients/cpp/watcher.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 #include "services/common/text.h"
-#include "services/common/host.h"
 
 namespace lamppost::cli {
 namespace {

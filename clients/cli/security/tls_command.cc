@@ -21,11 +21,11 @@
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/security/commands.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/security/access.h"
 #include "services/security/certificate.h"
 #include "services/security/tls.h"
-#include "services/common/host.h"
 
 namespace lamppost::cli {
 

@@ -8,12 +8,12 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/struct_from_json.h"
 #include "services/common/text.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
 #include "services/rpc/core/registry.h"
-#include "services/common/struct_from_json.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -10,10 +10,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
 #include "services/storage/data_directory.h"
-#include "services/common/host.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -148,7 +148,8 @@ absl::string_view OwnerOf(absl::string_view stored_key) {
 // The start of the node id orders events with the same counter, and the hash tells all origins apart.
 ListNames::ListNames(const Timestamp& event) {
   const std::string& node_id = event.origin.node_id;
-  const std::string hash = BigEndian(XXH3_64bits_withSeed(node_id.data(), node_id.size(), event.origin.incarnation));
+  const std::string hash =
+      BigEndian(XXH3_64bits_withSeed(node_id.data(), node_id.size(), event.origin.incarnation));
   PutBigEndian64(event.counter, &event_);
   absl::StrAppend(&event_, (node_id + std::string(4, '\0')).substr(0, 4), hash.substr(0, 4));
 }
