@@ -191,38 +191,6 @@ int ReportUnfinished(Context* context, const StoredCall& stored) {
   return kExitUnknown;
 }
 
-// A suggested command contains longer params as the user has typed them, for example as @FILE.
-constexpr size_t kInlineParamsBytesMax = 4096;
-
-Json FunctionErrorJson(const rpc::v1::FunctionError& error) {
-  Json json = {{"reason", error.reason()}, {"message", error.message()},
-               {"exit_code", nullptr},     {"signal", nullptr},
-               {"output", error.output()}, {"error_output", error.error_output()}};
-  if (error.has_exit_code()) json["exit_code"] = error.exit_code();
-  if (error.has_signal()) json["signal"] = error.signal();
-  return json;
-}
-
-Json ProgressJson(const rpc::v1::Progress& progress) {
-  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
-          {"message", progress.message()}};
-}
-
-// Adds the members that describe the run.
-void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
-  (*object)["started"] = TimestampJson(outcome.started());
-  (*object)["finished"] = TimestampJson(outcome.finished());
-  (*object)["run_ms"] = outcome.elapsed_ms();
-}
-
-std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const rpc::Json& params) {
-  if (params.empty()) return {};
-  std::string text = params.dump(-1, ' ', false, rpc::Json::error_handler_t::replace);
-  const bool may_reference_file = arguments.params.size() == 1 && arguments.params[0][0] != '{';
-  if (text.size() > kInlineParamsBytesMax && may_reference_file) return arguments.params;
-  return {std::move(text)};
-}
-
 }  // namespace
 
 int RunCall(Context* context) {
@@ -257,6 +225,42 @@ int RunOutcome(Context* context) {
   if (exit_code != kExitUnknown) return exit_code;
   return context->Report(UnknownOutcomeFailure(outcome, functions.request_id));
 }
+
+namespace {
+
+// A suggested command contains longer params as the user has typed them, for example as @FILE.
+constexpr size_t kInlineParamsBytesMax = 4096;
+
+Json FunctionErrorJson(const rpc::v1::FunctionError& error) {
+  Json json = {{"reason", error.reason()}, {"message", error.message()},
+               {"exit_code", nullptr},     {"signal", nullptr},
+               {"output", error.output()}, {"error_output", error.error_output()}};
+  if (error.has_exit_code()) json["exit_code"] = error.exit_code();
+  if (error.has_signal()) json["signal"] = error.signal();
+  return json;
+}
+
+Json ProgressJson(const rpc::v1::Progress& progress) {
+  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
+          {"message", progress.message()}};
+}
+
+// Adds the members that describe the run.
+void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
+  (*object)["started"] = TimestampJson(outcome.started());
+  (*object)["finished"] = TimestampJson(outcome.finished());
+  (*object)["run_ms"] = outcome.elapsed_ms();
+}
+
+std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const rpc::Json& params) {
+  if (params.empty()) return {};
+  std::string text = params.dump(-1, ' ', false, rpc::Json::error_handler_t::replace);
+  const bool may_reference_file = arguments.params.size() == 1 && arguments.params[0][0] != '{';
+  if (text.size() > kInlineParamsBytesMax && may_reference_file) return arguments.params;
+  return {std::move(text)};
+}
+
+}  // namespace
 
 std::string FormatValue(const google::protobuf::Value& value, OutputFormat format) {
   if (format == OutputFormat::kRaw && value.has_string_value()) return value.string_value();

@@ -56,6 +56,60 @@ std::string TypeOf(const rpc::Json& schema) {
   return type != schema.end() && type->is_string() ? type->get<std::string>() : "any";
 }
 
+}  // namespace
+
+std::string ParamsSummary(const google::protobuf::Struct& schema_struct) {
+  const rpc::Json schema = client::JsonFromStruct(schema_struct);
+  const auto properties = schema.find("properties");
+  if (properties == schema.end() || !properties->is_object()) return "";
+  std::set<std::string> required;
+  if (const auto names = schema.find("required"); names != schema.end() && names->is_array()) {
+    for (const rpc::Json& name : *names) {
+      if (name.is_string()) required.insert(name.get<std::string>());
+    }
+  }
+  std::string summary;
+  for (const auto& [name, property] : properties->items()) {
+    absl::StrAppend(&summary, summary.empty() ? "" : " ", name,
+                    required.count(name) > 0 ? ":" : "?:", TypeOf(property));
+  }
+  return summary;
+}
+
+std::string FormatFunctions(const rpc::v1::ListFunctionsResponse& response, Colour colour) {
+  TextTable table;
+  table.Add({Title("NAME"), Title("PARAMS"), Title("LIMITS"), Title("DESCRIPTION")});
+  for (const rpc::v1::FunctionInfo& function : response.functions()) {
+    table.Add({Printable(function.name()), Printable(ParamsSummary(function.params())), Limits(function),
+               Printable(function.description())});
+  }
+  return table.Render(colour);
+}
+
+std::string FaultKindName(rpc::v1::FaultKind kind) {
+  return absl::StrReplaceAll(EnumWord(kind), {{"_", "-"}});
+}
+
+std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
+                         Colour colour) {
+  TextTable table;
+  table.Add({Title("SERVER"), Title("KIND"), Title("METHOD"), Title("DELAY"), Title("TIMES"),
+             Title("PROBABILITY")});
+  for (const auto& answer : answers) {
+    for (const rpc::v1::Fault& fault : answer.result.response.faults()) {
+      table.Add({answer.server, FaultKindName(fault.kind()),
+                 fault.method().empty() ? "*" : Printable(fault.method()),
+                 fault.delay_ms() == 0 ? "-" : FormatDurationMs(static_cast<int64_t>(fault.delay_ms())),
+                 fault.times() == 0 ? "always" : absl::StrCat(fault.times()),
+                 absl::StrCat(fault.probability() == 0 ? 1.0 : fault.probability())});
+    }
+  }
+  return table.Render(colour);
+}
+
+// The commands that ask every server: fault rpc and calls.
+namespace {
+
 // Sends a request to every server, because each server has its own faults and calls.
 template <typename Response, typename Send>
 std::vector<ServerAnswer<Response>> CallEachServer(Context* context, Send send) {
@@ -129,56 +183,6 @@ int ListFaults(Context* context) {
 
 }  // namespace
 
-std::string ParamsSummary(const google::protobuf::Struct& schema_struct) {
-  const rpc::Json schema = client::JsonFromStruct(schema_struct);
-  const auto properties = schema.find("properties");
-  if (properties == schema.end() || !properties->is_object()) return "";
-  std::set<std::string> required;
-  if (const auto names = schema.find("required"); names != schema.end() && names->is_array()) {
-    for (const rpc::Json& name : *names) {
-      if (name.is_string()) required.insert(name.get<std::string>());
-    }
-  }
-  std::string summary;
-  for (const auto& [name, property] : properties->items()) {
-    absl::StrAppend(&summary, summary.empty() ? "" : " ", name,
-                    required.count(name) > 0 ? ":" : "?:", TypeOf(property));
-  }
-  return summary;
-}
-
-std::string FormatFunctions(const rpc::v1::ListFunctionsResponse& response, Colour colour) {
-  TextTable table;
-  table.Add({Title("NAME"), Title("PARAMS"), Title("LIMITS"), Title("DESCRIPTION")});
-  for (const rpc::v1::FunctionInfo& function : response.functions()) {
-    table.Add({Printable(function.name()), Printable(ParamsSummary(function.params())), Limits(function),
-               Printable(function.description())});
-  }
-  return table.Render(colour);
-}
-
-std::string FaultKindName(rpc::v1::FaultKind kind) {
-  return absl::StrReplaceAll(EnumWord(kind), {{"_", "-"}});
-}
-
-std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
-                         Colour colour) {
-  TextTable table;
-  table.Add({Title("SERVER"), Title("KIND"), Title("METHOD"), Title("DELAY"), Title("TIMES"),
-             Title("PROBABILITY")});
-  for (const auto& answer : answers) {
-    for (const rpc::v1::Fault& fault : answer.result.response.faults()) {
-      table.Add({answer.server, FaultKindName(fault.kind()),
-                 fault.method().empty() ? "*" : Printable(fault.method()),
-                 fault.delay_ms() == 0 ? "-" : FormatDurationMs(static_cast<int64_t>(fault.delay_ms())),
-                 fault.times() == 0 ? "always" : absl::StrCat(fault.times()),
-                 absl::StrCat(fault.probability() == 0 ? 1.0 : fault.probability())});
-    }
-  }
-  return table.Render(colour);
-}
-
-// The commands that ask every server: fault rpc and calls.
 int RunFaultRpc(Context* context) {
   switch (context->arguments().functions.fault_action) {
     case FaultAction::kAdd:

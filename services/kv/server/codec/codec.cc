@@ -505,6 +505,45 @@ v1::TraceMessageKind MessageToProto(Carries carries) {
   return v1::TRACE_MESSAGE_KIND_UNSPECIFIED;
 }
 
+}  // namespace
+
+void ToProto(const VectorClock& vector, VectorField* field) {
+  for (const auto& [process, events] : vector) {
+    v1::VectorEntry* entry = field->Add();
+    entry->set_node_id(process.node_id);
+    entry->set_boot_id(process.boot_id);
+    entry->set_events(events);
+  }
+}
+
+Trace TraceFromProto(const VectorField& field) {
+  if (field.empty() || field.size() > static_cast<int>(kVectorEntriesMax)) return nullptr;
+  auto vector = std::make_shared<VectorClock>();
+  for (const v1::VectorEntry& entry : field) {
+    if (!CheckNodeId(entry.node_id()).ok()) return nullptr;
+    (*vector)[{entry.node_id(), entry.boot_id()}] = entry.events();
+  }
+  return vector;
+}
+
+void ToProto(const TracePoint& point, v1::TraceEvent* event) {
+  event->set_kind(KindToProto(point.kind));
+  event->set_counter(point.counter);
+  event->set_previous_counter(point.previous_counter);
+  event->set_peer(point.peer);
+  event->set_sent_counter(point.sent_counter);
+  event->set_message(MessageToProto(point.carries));
+  event->set_refusal(static_cast<v1::SyncRefusal>(point.refusal));
+  if (point.refusal != Refusal::kNone) event->set_refusal_detail(ToString(point.refusal));
+  for (const std::string& key : point.keys) event->add_keys(key);
+  event->set_entries(point.entries);
+  event->set_detail(point.detail);
+  event->set_delay_ms(point.delay_ms);
+  if (point.vector) ToProto(*point.vector, event->mutable_vector());
+}
+
+namespace {
+
 v1::ConflictRule RuleToProto(DecidedBy rule) {
   switch (rule) {
     case DecidedBy::kCounter:
@@ -621,41 +660,6 @@ bool IsWanted(const v1::ListConflictsRequest& request, const Conflict& conflict)
 }
 
 }  // namespace
-
-void ToProto(const VectorClock& vector, VectorField* field) {
-  for (const auto& [process, events] : vector) {
-    v1::VectorEntry* entry = field->Add();
-    entry->set_node_id(process.node_id);
-    entry->set_boot_id(process.boot_id);
-    entry->set_events(events);
-  }
-}
-
-Trace TraceFromProto(const VectorField& field) {
-  if (field.empty() || field.size() > static_cast<int>(kVectorEntriesMax)) return nullptr;
-  auto vector = std::make_shared<VectorClock>();
-  for (const v1::VectorEntry& entry : field) {
-    if (!CheckNodeId(entry.node_id()).ok()) return nullptr;
-    (*vector)[{entry.node_id(), entry.boot_id()}] = entry.events();
-  }
-  return vector;
-}
-
-void ToProto(const TracePoint& point, v1::TraceEvent* event) {
-  event->set_kind(KindToProto(point.kind));
-  event->set_counter(point.counter);
-  event->set_previous_counter(point.previous_counter);
-  event->set_peer(point.peer);
-  event->set_sent_counter(point.sent_counter);
-  event->set_message(MessageToProto(point.carries));
-  event->set_refusal(static_cast<v1::SyncRefusal>(point.refusal));
-  if (point.refusal != Refusal::kNone) event->set_refusal_detail(ToString(point.refusal));
-  for (const std::string& key : point.keys) event->add_keys(key);
-  event->set_entries(point.entries);
-  event->set_detail(point.detail);
-  event->set_delay_ms(point.delay_ms);
-  if (point.vector) ToProto(*point.vector, event->mutable_vector());
-}
 
 void ToProto(const Version& version, v1::DetailedVersion* message) {
   lamppost::ToProto(version.timestamp, message->mutable_version());
