@@ -3,6 +3,7 @@
 #ifndef LAMPPOST_CLIENTS_DIAGRAM_EVENT_H_
 #define LAMPPOST_CLIENTS_DIAGRAM_EVENT_H_
 
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <map>

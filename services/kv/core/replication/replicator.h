@@ -60,9 +60,9 @@ class Replicator {
   // Call it after Begin. Evicts some keys if there is too much data, and if the node serves Redis clients.
   // The evictions are undoable.
   void LimitData(bool serves);
-  // Applies a client's write. The reply is in the next output. If the write
-  // asks for several copies (`replicas`), the reply comes when they have it or when its time is up
-  // (DEADLINE_EXCEEDED, REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
+  // Applies a client's write. The reply is in the next output. If the write asks for several copies
+  // (`replicas`), the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
+  // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
   // Proposal::may_have_run_elsewhere. A marked retry at a pair and a pipelined write store their request id
   // even without an effect, or else get the refusal that prevents it. REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal) { proposer_.Propose(std::move(proposal)); }
