@@ -14,6 +14,7 @@
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/text_output.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/security/secret.h"
 #include "services/security/tls.h"
@@ -314,15 +315,7 @@ void InterruptNotice::Handle(int) {
   // This function may only call async-signal-safe functions.
   const InterruptNotice* notice = armed_notice.exchange(nullptr);
   if (notice == nullptr) return;  // Another signal is already ending the process.
-  const char* next = notice->text_.data();
-  size_t left = notice->text_.size();
-  while (left > 0) {
-    const ssize_t written = write(STDERR_FILENO, next, left);
-    if (written < 0 && errno == EINTR) continue;
-    if (written <= 0) break;
-    next += written;
-    left -= static_cast<size_t>(written);
-  }
+  WriteAll(STDERR_FILENO, notice->text_);
   _exit(notice->exit_code_);
 }
 

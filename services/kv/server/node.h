@@ -13,11 +13,9 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/failover/failover.h"
 #include "services/kv/core/node/raw_node.h"
 #include "services/kv/core/replication/node_state.h"
-#include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/store/owed_writes.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/driver/driver.h"
@@ -42,7 +40,6 @@
 #include "services/kv/server/settings.h"
 #include "services/security/tls.h"
 #include "services/server/grpc/grpc_server.h"
-#include "services/server/monitoring/metrics.h"
 #include "services/server/monitoring/metrics_server.h"
 #include "services/server/monitoring/request_metrics.h"
 #include "services/storage/rocksdb_storage.h"
@@ -56,11 +53,6 @@ struct NodeFacts {
   v1::Durability durability = v1::DURABILITY_UNSPECIFIED;
   uint64_t started_ms = 0;
 };
-
-// Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
-// replicator.peers() in order; the last ones may be missing.
-void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
-                const std::vector<PeerLag>& lags, v1::StatusResponse* response);
 
 // Provided by the owner of the node. The functions are called on any thread and must not call back.
 struct NodeEnvironment {

@@ -18,7 +18,6 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/clock.h"
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/replication/change_feed.h"
@@ -163,8 +162,6 @@ class WatchPump {
   explicit WatchPump(const PublishedVersionVectors* version_vector, WatchPumpOptions options = {});
   // Drains, and waits until all watches have ended.
   ~WatchPump();
-  WatchPump(const WatchPump&) = delete;
-  WatchPump& operator=(const WatchPump&) = delete;
 
   // Starts a watch. The published version vector must cover its session.
   void Add(WatchSpec spec, std::shared_ptr<WatchStream> stream);
