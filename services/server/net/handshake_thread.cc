@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "services/security/gate.h"
+
 namespace lamppost {
 
 void HandshakeThread::Post(uint64_t network, std::function<void()> step) {
