@@ -118,6 +118,8 @@ def read_sources(observer):
             for position, parameter in enumerate([] if has_private_type else node.args.args):
                 if parameter.arg != "self" and parameter.arg[0] != "_":
                     observer.add(f"python {name}({parameter.arg})", f"position {position}")
+            for parameter in node.args.kwonlyargs:
+                observer.add(f"python {name}({parameter.arg})", "keyword")
             return
         for attribute in re.findall(r"\bself\.([a-z]\w*)", ast.unparse(node)):
             observer.add(f"python {name}.{attribute}")

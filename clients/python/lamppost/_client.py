@@ -151,6 +151,7 @@ class Client:
         self,
         nodes: Addresses = "",
         servers: Addresses = "",
+        *,
         session: Optional[Session] = None,
         timeout_s: float = 10,
         credentials: Optional[grpc.ChannelCredentials] = None,
@@ -164,6 +165,7 @@ class Client:
         self,
         key: str,
         value: Value,
+        *,
         ttl_s: Optional[float] = None,
         replicas: int = 1,
         request_id: str = "",
@@ -182,6 +184,7 @@ class Client:
     def delete(
         self,
         key: str,
+        *,
         replicas: int = 1,
         request_id: str = "",
         condition: Condition = None,
@@ -195,6 +198,7 @@ class Client:
         self,
         key: str,
         delta: int = 1,
+        *,
         ttl_s: Optional[float] = None,
         replicas: int = 1,
         request_id: str = "",
@@ -222,6 +226,7 @@ class Client:
         put: Optional[Mapping[str, FieldValue]] = None,
         remove: Iterable[str] = (),
         increment: Optional[Mapping[str, int]] = None,
+        *,
         ttl_s: Optional[float] = None,
         replicas: int = 1,
         request_id: str = "",
@@ -246,6 +251,7 @@ class Client:
         key: str,
         add: Iterable[str] = (),
         remove: Iterable[str] = (),
+        *,
         ttl_s: Optional[float] = None,
         replicas: int = 1,
         request_id: str = "",
@@ -263,6 +269,7 @@ class Client:
         self,
         key: str,
         ttl_s: float,
+        *,
         replicas: int = 1,
         request_id: str = "",
         if_no_expiry: bool = False,
@@ -282,17 +289,21 @@ class Client:
     def persist(
         self,
         key: str,
+        *,
         replicas: int = 1,
         request_id: str = "",
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Optional[Version]:
         """Removes the expiry of a key. Otherwise like expire."""
-        return self.expire(key, math.inf, replicas, request_id, condition=condition, session=session)
+        return self.expire(
+            key, math.inf, replicas=replicas, request_id=request_id, condition=condition, session=session
+        )
 
     def write(
         self,
         changes: Mapping[str, Union[Value, MapUpdate, SetUpdate, None]],
+        *,
         replicas: int = 1,
         request_id: str = "",
         increments: Optional[Mapping[str, int]] = None,
@@ -347,6 +358,7 @@ class Client:
     def lock(
         self,
         name: str,
+        *,
         ttl_s: float = 30,
         wait_s: Optional[float] = None,
         allow_inexact: bool = False,
@@ -369,7 +381,7 @@ class Client:
         """
         return acquire(self._store, name, ttl_s, math.inf if wait_s is None else wait_s, allow_inexact, holder)
 
-    def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[ReadValue]:
+    def get(self, key: str, *, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[ReadValue]:
         """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
         same step, as expire does. This never brings a deleted key back.
 
@@ -380,10 +392,10 @@ class Client:
             value = _value(self._write("Expire", request, session))
             if not (isinstance(value, Collection) and value.type in ("map", "set")):
                 return value
-        entry = self.entry(key, session)
+        entry = self.entry(key, session=session)
         return None if entry is None else entry.value
 
-    def get_fields(self, key: str, names: Iterable[str], session: Optional[Session] = None) -> Optional[ReadValue]:
+    def get_fields(self, key: str, names: Iterable[str], *, session: Optional[Session] = None) -> Optional[ReadValue]:
         """Like get, but returns only the named fields of a map or members of a set, as far as they exist. Fails with
         the reason WRONG_TYPE for other values."""
         request = kv.GetRequest(key=key, fields=_names(names))
@@ -391,7 +403,7 @@ class Client:
             raise ValueError("get_fields needs at least one name; to read all fields, use get")
         return _value(self._call("Get", request, session))
 
-    def entry(self, key: str, session: Optional[Session] = None) -> Optional[Entry]:
+    def entry(self, key: str, *, session: Optional[Session] = None) -> Optional[Entry]:
         """Like get, but also returns the version, which can be the condition of a write."""
         pages = self._pages("Get", kv.GetRequest(key=key), session)
         response = next(pages)
@@ -400,7 +412,7 @@ class Client:
             response.value.MergeFrom(page.value)
         return _entry(key, response) if response.found else None
 
-    def ttl(self, key: str, session: Optional[Session] = None) -> Optional[float]:
+    def ttl(self, key: str, *, session: Optional[Session] = None) -> Optional[float]:
         """Returns the seconds until a key expires, by this machine's clock: math.inf if it never expires, and None if
         it has no value."""
         response = self._call("Get", kv.GetRequest(key=key), session)
@@ -410,14 +422,14 @@ class Client:
             return math.inf
         return max(0.0, response.expires_at.ToMilliseconds() / 1000 - time.time())
 
-    def scan(self, prefix: str = "", session: Optional[Session] = None) -> Iterator[Entry]:
+    def scan(self, prefix: str = "", *, session: Optional[Session] = None) -> Iterator[Entry]:
         """Returns all keys with this prefix, in order. A long scan may mix several moments. To keep the result current,
         pass a session, and then pass it to watch as `since`."""
         for page in self._pages("Scan", kv.ScanRequest(prefix=prefix), session):
             for entry in page.entries:
                 yield _entry(entry.key, entry)
 
-    def conflicts(self, prefix: str = "", session: Optional[Session] = None) -> Iterator[Conflict]:
+    def conflicts(self, prefix: str = "", *, session: Optional[Session] = None) -> Iterator[Conflict]:
         """Returns the open conflicts of all keys with this prefix."""
         request = conflicts_pb2.ListConflictsRequest(prefix=prefix, open_only=True)
         for page in self._pages("ListConflicts", request, session):
@@ -428,6 +440,7 @@ class Client:
     def resolve(
         self,
         key: str = "",
+        *,
         prefix: Optional[str] = None,
         keep: str = "winner",
         session: Optional[Session] = None,
@@ -451,7 +464,7 @@ class Client:
                 return resolved
 
     def watch(
-        self, prefix: str = "", since: Optional[Session] = None, timeout_s: float = _FOREVER_S
+        self, prefix: str = "", *, since: Optional[Session] = None, timeout_s: float = _FOREVER_S
     ) -> Iterator[Changes]:
         """Yields lists of the changes after this call, until timeout_s has passed or the client is closed. Values that are
         replaced quickly may be skipped. If a node fails or hangs, the watch continues at another one, or waits for one.
@@ -479,7 +492,7 @@ class Client:
 
         return changes(next(messages))  # The watch starts now, and not with the first iteration.
 
-    def call(self, method: str, params: Optional[Mapping[str, Any]] = None, request_id: str = "") -> Any:
+    def call(self, method: str, params: Optional[Mapping[str, Any]] = None, *, request_id: str = "") -> Any:
         """Runs a function with JSON params, at most once for a request id, and returns its result. If it may run longer
         than timeout_s, create the Client with a larger one. Raises ValueError for an integer beyond 2**53."""
         _check_integers(dict(params or {}))

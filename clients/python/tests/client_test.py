@@ -123,7 +123,8 @@ class StoreTest(ServerTest):
         self.assertEqual({entry.key: entry.value for entry in client.scan("my/")}, values)
         self.assertEqual(list(client.get("my/cart")), ["", "milk", "tea"])
 
-        self.assertEqual(client.update_map("my/cart", {"egg": "6", "jam": ""}, ["", "?"], {"tea": 3}, HOUR_S), (2, 1))
+        changed = client.update_map("my/cart", {"egg": "6", "jam": ""}, ["", "?"], {"tea": 3}, ttl_s=HOUR_S)
+        self.assertEqual(changed, (2, 1))
         self.assertEqual(client.increment("my/cart", -2, field="egg"), 4)
         self.assertEqual(client.get_fields("my/cart", ["egg", "tea", ""]), {"egg": "4", "tea": "5"})
         self.assertEqual(client.update_set("my/tags", add={"a", "b"}, remove=["new"]), (2, 1))
@@ -278,7 +279,7 @@ class PairTest(SharedPairTest):
 
     def test_a_watch_reports_what_a_scan_has_missed(self):
         keys, session, copy = self.write_keys(1500), lamppost.Session(), {}
-        for entry in self.client.scan(self.key, session):
+        for entry in self.client.scan(self.key, session=session):
             if not copy:
                 self.client.put(entry.key, "new")
                 keys[entry.key] = "new"
@@ -397,7 +398,7 @@ class RequestStoresTest(ServerTest):
     def test_a_client_survives_a_new_store(self):
         self.start_servers("--request-store", "memory")
         for request_id in ("", "", "own"):
-            self.assertEqual(self.client.call("add", {"a": 1, "b": 2}, request_id), 3)
+            self.assertEqual(self.client.call("add", {"a": 1, "b": 2}, request_id=request_id), 3)
             self.a.kill()
             start(self.a)
 

@@ -217,7 +217,7 @@ class LockTest(SharedPairTest):
     def test_never_takes_over_a_key_that_is_no_lock(self):
         values = ["", "17", b"\xff", {"a": "b"}, "[" * 100_000, value_of_other(0), value_of_other("1"), '{"ttl_ms":1}']
         for value, ttl_s in [*((value, None) for value in values), (value_of_other(1), TTL_S)]:
-            version = self.client.put(self.key, value, ttl_s)
+            version = self.client.put(self.key, value, ttl_s=ttl_s)
             with self.assertRaises(lamppost.NotDone) as caught:
                 self.lock()
             self.assertEqual((caught.exception.reason, self.version()), ("NOT_A_LOCK", version))
