@@ -21,13 +21,15 @@ MESSAGES = set(re.findall(r"(?m)^message (\w+)", PROTO))
 ENUMS = re.findall(r"(?m)^enum (\w+)", PROTO) + ["SyncRefusal"]
 ENUMS_OF_WRITES = {"VersionKind", "RequestOutcome"}  # Only a primary sends these.
 # A node that took its peer for dead would serve after the timeout of 2 s and this wait.
-WAIT = "--failover-wait", "500ms"
-WATCH_S = 3.5
+WAIT = "--failover-wait", "2s"
+WATCH_S = 5
 KV = "lamppost.kv.v1.KvService/"
 
 
-def health_of(node):
-    return " ".join(node.cli("health", exit_codes=VERDICTS[1:]).split())
+def wait_until_protected(*nodes):
+    """Waits until the nodes are in sync, and their witness, if they have one, names both."""
+    wait_until_in_sync(*nodes)
+    wait_for("the record", lambda: not any(node.pair_status().get("witness", {}).get("problem") for node in nodes))
 
 
 def send_news(newer, word):
@@ -43,7 +45,7 @@ class NewerNodeTest(ServerTest):
             a.options += ["--peers", b.address]
             b.options += ["--peers", a.address]
             start(a, b)
-            wait_until_in_sync(a, b)
+            wait_until_protected(a, b)
             yield a, b
 
     def start_witness(self):
@@ -77,7 +79,7 @@ class NewerNodeTest(ServerTest):
             a.data.rename(a.folder / "former")
             start(a)
             wait_until_converged([a, b])
-            wait_for("the record to name both", lambda: not a.pair_status()["witness"].get("problem"))
+            wait_until_protected(a, b)
             self.assertIn(",more A/", witness.cli("scan", "lamppost/witness/"))
             b.kill()
             wait_until_in_sync(a)
@@ -96,8 +98,7 @@ class NewerNodeTest(ServerTest):
                 primary, other = (b, a) if is_newer_primary else (a, b)
                 make_primary(primary, [a, b])
                 send_news(b, enum)
-                primary.cli("put", "key", "value")
-                primary.cli("put", "key", "again", "--if-absent", "--request-id", "declined", exit_codes=(6,))
+                primary.cli("set", "add", "key", "member", "--request-id", "with-a-result")
                 wait_for("the warning", lambda enum=enum: f"sends the unknown {enum} 99; upgrade this node" in a.log())
                 self.assert_only_primary(primary, other)
 
@@ -113,7 +114,8 @@ class NewerNodeTest(ServerTest):
                 other.start()
                 wait_for("the warnings", lambda: all("cannot work with" in node.log() for node in (a, b)))
                 self.assert_only_primary(primary, other)
-                self.assertRegex(health_of(a), "too new: it needs at least protocol version .* Run the same release")
+                self.assertRegex(a.cli("health", exit_codes=VERDICTS[1:]), "too new: .*; upgrade this node")
+                self.assertIn("Run the same release", a.cli("-o", "json", "health", exit_codes=VERDICTS[1:]))
                 with self.assertRaisesRegex(AssertionError, "still answers"):
                     other.cli("hand-over", "--force", other.id, "--yes")
                 send_news(b, "")
@@ -123,17 +125,16 @@ class NewerNodeTest(ServerTest):
     def test_a_distant_record_grants_nothing_until_a_force(self):
         witness = self.start_witness()
         with self.pair("--witness", witness.address) as (a, b):
-            wait_for("the record to name both", lambda: not a.pair_status()["witness"].get("problem"))
+            key = "lamppost/witness/" + a.post(KV + "Status")["clusterId"]
             a.kill()
             b.kill()
-            key = "lamppost/witness/" + witness.post(KV + "Status")["witnessedClusterIds"][0]
             found = witness.post(KV + "Get", key=key)
             distant = {"text": "v98-99 " + found["value"]["text"].partition(" ")[2]}
             self.assertNotIn("code", witness.post(KV + "Put", key=key, value=distant,
                                                   condition={"version": found["version"]}))
             a.start()
             wait_for("the refusal", lambda: re.search("may not serve clients.*incompatible release", a.log()))
-            self.assertIn("a record from an incompatible release", health_of(a))
+            self.assertIn("a record from an incompatible release", a.cli("health", exit_codes=VERDICTS[1:]))
             self.assertEqual(witness.post(KV + "Get", key=key)["value"], distant)
             a.cli("hand-over", "--force", "A", "--yes")
             self.assertEqual(a.call("INCR", "id"), 1)
