@@ -34,6 +34,11 @@ class OneNodeTest(ServerTest):
         self.assertEqual(keys_in(node.cli("dump", "-")), NEIGHBOURS)
         self.assertEqual(node.json("du")["keys"], len(NEIGHBOURS))
         self.assertEqual(node.metric("lamppost_kv_keys"), len(NEIGHBOURS))
+        snapshot, rescued = self.folder() / "snapshot", self.folder() / "rescued"
+        for action in "save", "verify":
+            self.assertEqual(node.json("snapshot", action, snapshot)["keys"], len(NEIGHBOURS))
+        node.stop()
+        self.assertEqual(node.json("rescue", "--all", node.data, rescued)["readable_keys"], len(NEIGHBOURS))
 
     def test_a_watch_skips_its_changes(self):
         session = self.folder() / "session"

@@ -31,6 +31,7 @@ std::optional<kv::Version> ReadableStore::Add(const kv::ReadableEntry& entry) {
   if (entry.may_be_outdated || !version) outdated_keys_.emplace(kv::OwnerOf(entry.key));
   if (!version) return version;
   if (version->value && kv::IsClientKey(entry.key)) ++keys_;
+  if (version->value && kv::IsClientKey(entry.key) && !kv::IsInternalKey(entry.key)) ++public_keys_;
   if (!version->value && !entry.may_be_outdated) ++tombstones_;
   if (version->IsHeader()) collections_.emplace_back(entry.key);
   return version;

@@ -49,7 +49,7 @@ class ReadableStore {
   std::optional<kv::Version> Decode(absl::string_view stored_key, absl::string_view record);
 
   // The rest is complete once all entries have been read.
-  uint64_t keys() const { return keys_; }
+  uint64_t keys() const { return public_keys_; }
   // The keys and the tombstones that the state counts, but that are unreadable. Unset: an unknown number.
   std::optional<uint64_t> UnreadableKeys() const { return Missing(state_.keys, keys_); }
   std::optional<uint64_t> UnreadableRemovals() const { return Missing(state_.tombstones, tombstones_); }
@@ -70,7 +70,8 @@ class ReadableStore {
   kv::RecordDecoder decoder_{&dictionary_};
   std::map<std::string, std::string> undo_records_;
   std::vector<kv::UnreadableKeys> gaps_;
-  uint64_t keys_ = 0;
+  uint64_t keys_ = 0;  // Includes the key of the stored scripts, like State::keys.
+  uint64_t public_keys_ = 0;
   uint64_t tombstones_ = 0;  // Those that are certainly current.
   std::set<std::string> outdated_keys_;
   std::vector<std::string> collections_;

@@ -99,7 +99,7 @@ Json FactsJson(const kv::SnapshotFacts& facts, const std::string& file) {
           {"cluster", header.cluster},
           {"node_id", header.node_id},
           {"created_at", CreatedText(header)},
-          {"keys", header.state.keys},
+          {"keys", facts.visible_keys},
           {"tombstones", header.state.tombstones},
           {"content_hash", ToHex(header.state.hash.Total())},
           {"version_vector", std::move(version_vector)}};
@@ -115,7 +115,7 @@ std::string FactsTable(const kv::SnapshotFacts& facts, const std::string& file, 
   add("cluster", header.cluster);
   add("node", header.node_id);
   add("created", CreatedText(header));
-  add("keys", absl::StrCat(header.state.keys));
+  add("keys", absl::StrCat(facts.visible_keys));
   add("tombstones", absl::StrCat(header.state.tombstones));
   add("hash", ToHex(header.state.hash.Total()));
   add("version vector", ToString(header.state.version_vector));
@@ -127,7 +127,7 @@ std::string FactsTable(const kv::SnapshotFacts& facts, const std::string& file, 
 int PrintFacts(Context* context, const kv::SnapshotFacts& facts, const Json& json, const std::string& text) {
   const OutputFormat format = context->arguments().format;
   const std::string result = format == OutputFormat::kJson  ? absl::StrCat(Line(json), "\n")
-                             : format == OutputFormat::kRaw ? absl::StrCat(facts.header.state.keys, "\n")
+                             : format == OutputFormat::kRaw ? absl::StrCat(facts.visible_keys, "\n")
                                                             : text;
   const SnapshotArguments& arguments = context->arguments().snapshot;
   return arguments.action == SnapshotAction::kSave ? context->PrintSummary(arguments.file, result)
@@ -136,7 +136,7 @@ int PrintFacts(Context* context, const kv::SnapshotFacts& facts, const Json& jso
 
 // Returns "1 key" or "17 keys".
 std::string KeysText(const kv::SnapshotFacts& facts) {
-  return absl::StrCat(facts.header.state.keys, facts.header.state.keys == 1 ? " key" : " keys");
+  return absl::StrCat(facts.visible_keys, facts.visible_keys == 1 ? " key" : " keys");
 }
 
 struct SavedSnapshot {
