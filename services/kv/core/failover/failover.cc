@@ -396,8 +396,8 @@ void Failover::StepAs(Voter*) {
 void Failover::StepAs(Replica*) {
   const Contact* const peer = detector_.peer();
   if (HasRole(peer, Role::kPrimary)) return Follow(*peer, /*is_new=*/peer->state().leader != state_.leader);
-  BecomeWaiting(absl::StrCat(state_.leader.node_id,
-                             peer != nullptr ? " has stepped down" : " is silent or has restarted"));
+  BecomeWaiting(absl::StrCat(state_.leader.node_id, " ",
+                             peer != nullptr ? "has stepped down" : detector_.WhyUnreached()));
 }
 
 // Suppose that this node has restarted. The primary drops it from the epoch before it echoes the new process.

@@ -246,6 +246,8 @@ TEST_F(IncompatibleFailoverTest, PrimaryDropsThePeerAndGoesOn) {
   EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
   EXPECT_EQ(a_->route().version, route_version);
   EXPECT_EQ(a_->clearance().lease_ends_ms, UINT64_MAX);
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "B runs an incompatible release"))
+      << a_->status().detail;
 }
 
 TEST_F(IncompatibleFailoverTest, CandidateGetsNoVote) {

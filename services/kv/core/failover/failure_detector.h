@@ -66,6 +66,10 @@ class FailureDetector {
   bool IsPeerBusy() const { return IsRecent(busy_ms_); }
   // Whether an incompatible process of the peer has shown within the timeout that it runs.
   bool HearsIncompatiblePeer() const { return IsRecent(incompatible_ms_); }
+  // For people: why a process of the peer is not reached any more. The text follows the peer's node id.
+  const char* WhyUnreached() const {
+    return HearsIncompatiblePeer() ? "runs an incompatible release" : "is silent or has restarted";
+  }
   // Whether this node is deaf, or was so within the timeout.
   bool WasDeaf() const { return IsDeaf() || IsRecent(deaf_ms_); }
   // Whether the peer has begun to answer Syncs within the timeout, so that a heartbeat may be on its way.

@@ -17,7 +17,6 @@ constexpr uint64_t kRejoinDelayMaxMs = 60'000;
 // merge and commit a large event after the last frame. The time can be generous: a replica without progress
 // stops its heartbeats, and a refusal or a broken link leaves nothing unanswered.
 constexpr uint64_t kSlowLinkBytesPerMs = 32;
-constexpr char kSilent[] = "is silent or has restarted";
 
 }  // namespace
 
@@ -80,7 +79,7 @@ std::string InSyncSet::Update(Rejoin rejoin) {
                           contact->state().service_level != ServiceLevel::kUnready;
   const char* const fault = state() == State::kOut ? nullptr
                             : contact != nullptr   ? WhyDrop(*contact)
-                                                   : kSilent;
+                                                   : detector_.WhyUnreached();
   std::string why;
   if (fault != nullptr) {
     if (state() == State::kInSync) why = absl::StrCat(follower_.origin.node_id, " ", fault);
@@ -156,7 +155,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
   if (contact.state().service_level == ServiceLevel::kUnready && state() == State::kInSync)
     return "lacks data";
   if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
-    return follower_.is_late ? "answers too late to confirm the primary" : kSilent;
+    return follower_.is_late ? "answers too late to confirm the primary" : detector_.WhyUnreached();
   if (follower_.lacks_rescue) return "lacks the writes of a rescue";
   const Peer& peer = replicator_.peers()[contact.index];
   // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.

@@ -266,7 +266,10 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
                         "; give both nodes the same --witness");
   }
   if (own_.incarnation == 0) return WhyNoClaim();
-  if (other == nullptr) return "the other node does not answer";
+  if (other == nullptr) {
+    return detector_.HearsIncompatiblePeer() ? "the other node runs an incompatible release"
+                                             : "the other node does not answer";
+  }
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");
   if (!SharesWitness(*other))

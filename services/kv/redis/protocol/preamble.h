@@ -1,9 +1,9 @@
 // The beginning of a client's turn in a tunnel. A node connects to the members' port of its primary, with
 // TLS if it has a certificate, and sends
 //
-//   preamble = "LAMPPOST-TUNNEL " protocol LF cluster LF id LF sender LF receiver LF client LF certificates
-//   NUL protocol = the sender's version as a word; see protocol_version.h id       = the cluster's final id
-//   as a hexadecimal number; 0: none
+//   preamble = "LAMPPOST-TUNNEL " word LF cluster LF id LF sender LF receiver LF client LF certificates NUL
+//   word     = the sender's protocol version; see protocol_version.h
+//   id       = the cluster's final id as a hexadecimal number; 0: none
 //
 // The receiver answers with one of the two bytes below, or closes the connection. The client's bytes follow
 // as frames (frames.h). Once the sender has sent and received an end mark, it may send the next preamble.
