@@ -72,6 +72,7 @@ TEST_F(Grpcurl, ListsAndDescribesEveryService) {
   for (const char* method : {"Snapshot", "ListMembers", "AddMember", "RemoveMember"}) {
     EXPECT_EQ(Run({}, {"describe", std::string(kAdminService) + "." + method}).exit_code, 0) << method;
   }
+  EXPECT_EQ(Run({}, {"describe", "lamppost.error.v1.ErrorReason"}).exit_code, 0);
   for (const char* message :
        {"lamppost.kv.v1.PutRequest", "lamppost.kv.v1.StatusResponse", "lamppost.clock.v1.Timestamp"}) {
     const Finished described = Run({"-msg-template"}, {"describe", message});

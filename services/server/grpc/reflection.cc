@@ -7,6 +7,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
+#include "lamppost/error/v1/errors.pb.h"
 #include "reflection.grpc.pb.h"
 #include "reflection_v1alpha.grpc.pb.h"
 #include "services/common/error.h"
@@ -81,7 +82,8 @@ absl::StatusOr<ServerReflectionResponse> Reflect(const grpc::ByteBuffer& bytes,
     return status;
   const ServerReflectionRequest& request = response.original_request();
   response.set_valid_host(request.host());
-  const DescriptorPool& pool = *DescriptorPool::generated_pool();
+  // The pool of all generated code. No service uses ErrorReason, so the linker would otherwise drop it.
+  const DescriptorPool& pool = *error::v1::ErrorReason_descriptor()->file()->pool();
   switch (request.message_request_case()) {
     case ServerReflectionRequest::kFileByFilename:
       DescribeFile(pool.FindFileByName(request.file_by_filename()), &response);

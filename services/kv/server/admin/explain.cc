@@ -22,7 +22,7 @@ namespace {
 v1::ArrivalWay WayToProto(Arrival::Way way) {
   switch (way) {
     case Arrival::Way::kUnknown:
-      return v1::ARRIVAL_WAY_UNSPECIFIED;
+      return v1::ARRIVAL_WAY_UNKNOWN;
     case Arrival::Way::kWritten:
       return v1::ARRIVAL_WAY_WRITTEN;
     case Arrival::Way::kLive:

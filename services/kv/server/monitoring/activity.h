@@ -36,7 +36,7 @@ class ActivityLog {
   // The meter must outlive this object, which takes its requests.
   ActivityLog(RequestMeter* requests, Write write) : requests_(requests), write_(std::move(write)) {}
 
-  // Call it at least about once a second, after JudgeHealth. The status's uptime_ms is the time.
+  // Call it at least about once a second, after JudgeHealth. The status's uptime is the time.
   void Observe(const v1::StatusResponse& status, uint64_t unix_ms);
   void Fill(v1::Activity* activity) const;
 
