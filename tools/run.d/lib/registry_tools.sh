@@ -1,7 +1,8 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
 # Kubernetes, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
-# tests/redis/apps, and the checker in tests/support/porcupine. The user's configuration determines the registries.
+# tests/redis/apps, the checker in tests/support/porcupine, and the etcd of the benchmark. The user's configuration
+# determines the registries.
 # Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
@@ -13,6 +14,7 @@ BUF_VERSION=1.75.0
 BUILDIFIER_VERSION=v0.0.0-20250130132114-635c1223b1e6
 GRPCURL_VERSION=v1.8.9
 CONDA_GRPCURL_VERSION=1.9.3
+GO_VERSION=1.26.8 # For the programs that need a later Go than the system's.
 CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
@@ -29,7 +31,7 @@ export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' W
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
 export REDIS_JAVA='' WHY_NO_REDIS_JAVA=''
-export KVROCKS='' WHY_NO_KVROCKS=''
+export KVROCKS='' CURRENT_ETCD='' WHY_NO_KVROCKS='' WHY_NO_CURRENT_ETCD=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export LUAJIT='' WHY_NO_LUAJIT=''
 export PORCUPINE='' WHY_NO_PORCUPINE=''
@@ -194,14 +196,31 @@ _redis_java() {
   echo "$dir/java"
 }
 
+# _download_go WORK: downloads Go $GO_VERSION into the directory WORK, and prints its root. Go is a module, too, so any
+# older Go can fetch and verify it.
+_download_go() {
+  local module root
+  module=golang.org/toolchain@v0.0.1-go$GO_VERSION.$(go env GOHOSTOS)-$(go env GOHOSTARCH)
+  root=$1/path/pkg/mod/$module
+  say "downloading Go $GO_VERSION from Go's module proxy"
+  mkdir "$1/path"
+  # Outside the program's module, whose go.mod an older Go may reject.
+  (cd / && timeout "$_install_seconds" env GOMODCACHE="$1/path/pkg/mod" go mod download "$module" >/dev/null 2>&1) &&
+    chmod -R +x "$root/bin" "$root/pkg/tool" && echo "$root"
+}
+
 # _go_program NAME FOLDER GO_ARG…: prints the path of the program that go builds from a folder of this project, or the
 # reason why it is not available. Bazel cannot compile it, because its actions have no network.
 _go_program() {
-  local name=$1 folder=$2 path work needed found status=0
+  local name=$1 folder=$2 path work needed found root status=0
   path=$LAMPPOST_CACHE/go/$name-$(cat "$LAMPPOST_TOP/$folder"/* | cksum | cut -d ' ' -f 1)
   if [ -x "$path" ]; then
     echo "$path"
     return 0
+  fi
+  if ! command -v go >/dev/null; then
+    echo "Go is not installed"
+    return 77
   fi
   mkdir -p "${path%/*}"
   work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
@@ -209,9 +228,10 @@ _go_program() {
   needed=$(sed -n 's/^go /go/p' "$work/go.mod")
   found=$(_go "$work" "$_probe_seconds" env GOVERSION 2>/dev/null) || true
   if ! printf '%s\n' "$needed" "$found" | sort --version-sort --check=quiet; then
-    echo "Go ${needed#go} or later is not installed"
-    status=77
-  elif ! _go "$work" "$_install_seconds" mod download >/dev/null 2>&1; then
+    root=$(_download_go "$work") || status=77
+    local -x GOROOT=$root PATH=${root:+$root/bin:}$PATH
+  fi
+  if [ "$status" != 0 ] || ! _go "$work" "$_install_seconds" mod download >/dev/null 2>&1; then
     echo "Go's module proxy cannot be reached"
     status=77
   else
@@ -280,6 +300,8 @@ find_redis_server() { _find REDIS_SERVER _system_tool redis-server; }
 find_redis_8() { _find REDIS_8 _conda_tool redis-server "$REDIS_8_VERSION"; }
 find_valkey() { _find VALKEY _conda_tool valkey-server "$VALKEY_VERSION"; }
 find_kvrocks() { _find KVROCKS _conda_tool kvrocks "$KVROCKS_VERSION"; }
+# With Go's usual optimization, because the benchmark measures it.
+find_current_etcd() { _find CURRENT_ETCD _go_program etcd tests/bench/etcd_server build -buildvcs=false '-ldflags=-s -w'; }
 find_luajit() {
   _find LUAJIT _conda_tool luajit-openresty "$(sed -n 's/.*- luajit-openresty=//p' "$LAMPPOST_TOP/environment.yml")" luajit
 }
