@@ -1,9 +1,13 @@
 #include "tests/bench/against_etcd.h"
 
+#include <functional>
 #include <memory>
+#include <set>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/etcd.h"
 #include "tests/bench/kv_lanes.h"
@@ -13,31 +17,39 @@ namespace lamppost::bench {
 namespace {
 
 constexpr int64_t kPairReadyMs = 60'000;
+constexpr int kKills = 5;  // etcd's election timeout is random, so one kill says little.
+
+// Calls `kill` after a successful write, and adds the time until the next one to `pause_seconds`.
+absl::Status MeasurePause(const Attempt& write, const std::function<void()>& kill,
+                          std::vector<double>* pause_seconds) {
+  if (absl::Status status = RepeatUntilSuccess(write); !status.ok()) return status;
+  const absl::Time start = absl::Now();
+  kill();
+  if (absl::Status status = RepeatUntilSuccess(write); !status.ok()) return status;
+  pause_seconds->push_back(absl::ToDoubleSeconds(absl::Now() - start));
+  return absl::OkStatus();
+}
 
 class EtcdComparison {
  public:
   explicit EtcdComparison(Report* report)
       : report_(report), options_(report->options), space_{options_.key_space, options_.value_bytes} {}
 
-  absl::Status Run(const std::string& etcd_program, const std::string& directory) {
-    absl::Status status = StartEtcd(etcd_program, directory + "/etcd");
+  absl::Status Run(const std::string& directory) {
+    absl::Status status = StartEtcd(directory + "/etcd");
     if (status.ok()) status = StartPair(directory);
     if (!status.ok()) return status;
-    const absl::StatusOr<int> primary = pair_->WaitForPrimary();
-    if (!primary.ok()) return primary.status();
-    const auto before = pair_->Status(*primary);
-    if (!before.ok()) return before.status();
-    status = CompareAt({"leader", etcd_->leader_target()}, {"primary", pair_->Target(*primary)});
-    if (status.ok())
-      status = CompareAt({"follower", etcd_->follower_target()}, {"replica", pair_->Target(1 - *primary)});
-    if (!status.ok()) return status;
-    const auto after = pair_->Status(*primary);
-    if (!after.ok()) return after.status();
-    // A primary that has dropped its replica would look faster than it is.
-    if (after->pair().epoch() != before->pair().epoch()) {
-      report_->notes.push_back("The ratios to etcd are invalid, because the in-sync set has changed: " +
-                               after->pair().detail());
+    GroupCosts theirs = {"etcd " + etcd_->version(), etcd_->MemoryBytes(), 0, {}};
+    GroupCosts ours = {"pair and witness", PairMemoryBytes(), 0, {}};
+    status = CompareRates();
+    theirs.after_load_bytes = etcd_->MemoryBytes();
+    ours.after_load_bytes = PairMemoryBytes();
+    for (int kill = 0; status.ok() && kill < kKills; ++kill) {
+      status = KillLeader(&theirs.pause_seconds);
+      if (status.ok()) status = KillPrimary(&ours.pause_seconds);
     }
+    if (!status.ok()) return status;
+    report_->group_costs = {theirs, ours};
     status = pair_->Stop();
     status.Update(witness_->Stop());
     status.Update(etcd_->Stop());
@@ -51,8 +63,8 @@ class EtcdComparison {
     std::string target;
   };
 
-  absl::Status StartEtcd(const std::string& program, const std::string& directory) {
-    auto etcd = EtcdCluster::Start(program, directory);
+  absl::Status StartEtcd(const std::string& directory) {
+    auto etcd = EtcdCluster::Start(options_.etcd_program, directory);
     if (!etcd.ok()) return etcd.status();
     etcd_ = *std::move(etcd);
     return etcd_->Fill(space_);
@@ -66,24 +78,83 @@ class EtcdComparison {
                                {"--witness", "http://" + witness_->Target(0)});
     if (!pair.ok()) return pair.status();
     pair_ = *std::move(pair);
-    const auto is_protected = [](const kv::v1::StatusResponse& status) {
-      return status.pair().witness().named_size() == 2 && status.pair().witness().problem().empty();
-    };
-    absl::Status status = pair_->WaitFor(0, "protected", is_protected, kPairReadyMs);
+    absl::Status status = WaitForProtectedPrimary().status();
     if (status.ok()) status = Fill(*pair_, {0}, space_.keys, space_.value_bytes).status();
     return status.ok() ? pair_->WaitConverged(kPairReadyMs) : status;
   }
 
+  absl::StatusOr<int> WaitForProtectedPrimary() {
+    const auto is_protected = [](const kv::v1::StatusResponse& status) {
+      return status.pair().witness().named_size() == 2 && status.pair().witness().problem().empty();
+    };
+    for (int node = 0; node < pair_->size(); ++node) {
+      if (absl::Status status = pair_->WaitFor(node, "protected", is_protected, kPairReadyMs); !status.ok())
+        return status;
+    }
+    return pair_->WaitForPrimary();
+  }
+
+  uint64_t PairMemoryBytes() const { return pair_->MemoryBytes() + witness_->MemoryBytes(); }
+  static int FollowerOf(int leader) { return (leader + 1) % EtcdCluster::kMembers; }
+
+  absl::Status CompareRates() {
+    const absl::StatusOr<int> leader = etcd_->WaitForLeader();
+    if (!leader.ok()) return leader.status();
+    const absl::StatusOr<int> primary = pair_->WaitForPrimary();
+    if (!primary.ok()) return primary.status();
+    const auto before = pair_->Status(*primary);
+    if (!before.ok()) return before.status();
+    for (const int lanes : std::set{1, options_.concurrency}) {
+      absl::Status status =
+          CompareAt({"leader", etcd_->Target(*leader)}, {"primary", pair_->Target(*primary)}, lanes);
+      if (status.ok()) {
+        status = CompareAt({"follower", etcd_->Target(FollowerOf(*leader))},
+                           {"replica", pair_->Target(1 - *primary)}, lanes);
+      }
+      if (!status.ok()) return status;
+    }
+    const auto after = pair_->Status(*primary);
+    if (!after.ok()) return after.status();
+    // A primary that has dropped its replica would look faster than it is, and a former leader slower.
+    if (after->pair().epoch() != before->pair().epoch()) {
+      report_->notes.push_back("The ratios to etcd are invalid, because the in-sync set has changed: " +
+                               after->pair().detail());
+    }
+    if (etcd_->WaitForLeader() != leader)
+      report_->notes.push_back("The ratios to etcd are invalid, because its leader has changed");
+    return absl::OkStatus();
+  }
+
+  // Both kills return when the killed server takes part again.
+  absl::Status KillLeader(std::vector<double>* pause_seconds) {
+    const absl::StatusOr<int> leader = etcd_->WaitForLeader();
+    if (!leader.ok()) return leader.status();
+    absl::Status status = MeasurePause(
+        EtcdPutAttempt(etcd_->Target(FollowerOf(*leader))), [&] { etcd_->KillMember(*leader); },
+        pause_seconds);
+    if (status.ok()) status = etcd_->StartMember(*leader);
+    return status.ok() ? RepeatUntilSuccess(EtcdPutAttempt(etcd_->Target(*leader))) : status;
+  }
+
+  absl::Status KillPrimary(std::vector<double>* pause_seconds) {
+    const absl::StatusOr<int> primary = WaitForProtectedPrimary();
+    if (!primary.ok()) return primary.status();
+    absl::Status status = MeasurePause(
+        PutAttempt(pair_->Target(1 - *primary)), [&] { pair_->KillNode(*primary); }, pause_seconds);
+    if (status.ok()) status = pair_->StartNode(*primary);
+    return status.ok() ? WaitForProtectedPrimary().status() : status;
+  }
+
   // Writes to the pair have request ids, as those of the client libraries do.
-  absl::Status CompareAt(const Entrance& member, const Entrance& node) {
+  absl::Status CompareAt(const Entrance& member, const Entrance& node, int lanes) {
     const Channels theirs = Connect(member.target, options_.channels);
     const Channels ours = Connect(node.target, options_.channels);
-    const int lanes = options_.concurrency;
     const auto compare = [&](const std::string& call, Lanes at_etcd, Lanes at_pair) {
-      return Compare(LoadOf(absl::StrCat("etcd ", etcd_->version(), ", ", call, ", ", member.role),
-                            std::move(at_etcd), [this] { return etcd_->CpuSeconds(); }),
-                     LoadOf(absl::StrCat(call, " at the ", node.role), std::move(at_pair),
-                            [this] { return pair_->CpuSeconds() + witness_->CpuSeconds(); }));
+      return Compare(
+          LoadOf(absl::StrCat(call, ", etcd's ", member.role, ", ", lanes, " in flight"), std::move(at_etcd),
+                 [this] { return etcd_->CpuSeconds(); }),
+          LoadOf(absl::StrCat(call, ", ", node.role, ", ", lanes, " in flight"), std::move(at_pair),
+                 [this] { return pair_->CpuSeconds() + witness_->CpuSeconds(); }));
     };
     absl::Status status =
         compare("Put", EtcdPutLanes(theirs, lanes, space_), PutLanes(ours, lanes, space_, RequestIds::kWith));
@@ -111,9 +182,8 @@ class EtcdComparison {
 
 }  // namespace
 
-absl::Status MeasureAgainstEtcd(const std::string& etcd_program, const std::string& directory,
-                                Report* report) {
-  return EtcdComparison(report).Run(etcd_program, directory);
+absl::Status MeasureAgainstEtcd(const std::string& directory, Report* report) {
+  return EtcdComparison(report).Run(directory);
 }
 
 }  // namespace lamppost::bench

@@ -11,10 +11,9 @@
 namespace lamppost::bench {
 
 // Measures Put, Get and a conditional Put: at the primary against etcd's leader, and at the replica against a
-// follower. Starts all servers below `directory`, and adds the six ratios to the report. `etcd_program` is a
-// path.
-absl::Status MeasureAgainstEtcd(const std::string& etcd_program, const std::string& directory,
-                                Report* report);
+// follower, each with many calls in flight and with one. Then kills both leaders several times. Starts all
+// servers below `directory`, and adds the ratios and the costs to the report.
+absl::Status MeasureAgainstEtcd(const std::string& directory, Report* report);
 
 }  // namespace lamppost::bench
 

@@ -120,6 +120,12 @@ double Cluster::CpuSeconds() const {
   return seconds;
 }
 
+uint64_t Cluster::MemoryBytes() const {
+  uint64_t bytes = 0;
+  for (const auto& process : processes_) bytes += process ? process->MemoryBytes() : 0;
+  return bytes;
+}
+
 uint64_t Cluster::WrittenBytes() const {
   uint64_t bytes = 0;
   for (const auto& process : processes_) bytes += process ? BytesWrittenBy(process->pid()) : 0;

@@ -40,6 +40,7 @@ class Cluster {
   absl::Status StartNode(int node);
   // Sends SIGTERM, so that the node shuts down in order.
   absl::Status StopNode(int node);
+  void KillNode(int node) { processes_[node].reset(); }
   absl::Status Stop();
 
   int size() const { return static_cast<int>(ports_.size()); }
@@ -51,6 +52,7 @@ class Cluster {
   const testing::Process& process(int node) const { return *processes_[node]; }
   // Of all running nodes.
   double CpuSeconds() const;
+  uint64_t MemoryBytes() const;
   uint64_t WrittenBytes() const;
   absl::StatusOr<kv::v1::StatusResponse> Status(int node);
 

@@ -35,6 +35,8 @@ std::vector<CommandRow> CommandRows(const std::string& value) {
       {"EXPIRE", {"EXPIRE", kRandomKey, "3600"}},
       {"GET", {"GET", kRandomKey}},
       {"GET -P 16", {"GET", kRandomKey}, 16},
+      {"GET, absent", {"GET", "absent:__rand_int__"}},
+      {"GET, absent, -P 16", {"GET", "absent:__rand_int__"}, 16},
       {"INCR", {"INCR", "counter:__rand_int__"}},
       {"HSET", {"HSET", "hash", kRandomKey, value}},
       {"ZADD", {"ZADD", "scores", "__rand_int__", kRandomKey}},

@@ -15,7 +15,6 @@
 namespace lamppost::bench {
 namespace {
 
-constexpr int kMembers = 3;
 constexpr int kOperationsPerTransactionMax = 128;  // The default of --max-txn-ops.
 constexpr size_t kTransactionBytesMax = size_t{1} << 20;
 constexpr int64_t kLeaderDeadlineMs = 30'000;
@@ -76,57 +75,55 @@ absl::Status CallEtcd(EtcdStub& stub,
 
 }  // namespace
 
+EtcdCluster::EtcdCluster(std::string program, std::string directory, std::vector<int> ports)
+    : program_(std::move(program)),
+      directory_(std::move(directory)),
+      ports_(std::move(ports)),
+      processes_(kMembers) {}
+
 absl::StatusOr<std::unique_ptr<EtcdCluster>> EtcdCluster::Start(const std::string& program,
                                                                 const std::string& directory) {
   std::filesystem::create_directories(directory);
   absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(2 * kMembers);
   if (!ports.ok()) return ports.status();
-  const std::vector<int> client_ports(ports->begin(), ports->begin() + kMembers);
-  const std::vector<int> peer_ports(ports->begin() + kMembers, ports->end());
-  std::string members;
-  for (int i = 0; i < kMembers; ++i) {
-    absl::StrAppend(&members, i == 0 ? "" : ",", "e", i, "=", Url(peer_ports[i]));
+  std::unique_ptr<EtcdCluster> cluster(new EtcdCluster(program, directory, *std::move(ports)));
+  for (int member = 0; member < kMembers; ++member) {
+    if (absl::Status status = cluster->StartMember(member); !status.ok()) return status;
   }
-  std::unique_ptr<EtcdCluster> cluster(new EtcdCluster);
-  for (int i = 0; i < kMembers; ++i) {
-    const std::string name = absl::StrCat("e", i);
-    auto process = testing::Process::Start({.command = {program,
-                                                        "--name",
-                                                        name,
-                                                        "--data-dir",
-                                                        absl::StrCat(directory, "/", name),
-                                                        "--initial-cluster",
-                                                        members,
-                                                        "--initial-cluster-state",
-                                                        "new",
-                                                        "--listen-client-urls",
-                                                        Url(client_ports[i]),
-                                                        "--advertise-client-urls",
-                                                        Url(client_ports[i]),
-                                                        "--listen-peer-urls",
-                                                        Url(peer_ports[i]),
-                                                        "--initial-advertise-peer-urls",
-                                                        Url(peer_ports[i]),
-                                                        "--logger",
-                                                        "zap",
-                                                        "--log-level",
-                                                        "error"},
-                                            .output_path = absl::StrCat(directory, "/", name, ".log")});
-    if (!process.ok()) return process.status();
-    cluster->processes_.push_back(*std::move(process));
-  }
-  if (absl::Status status = cluster->FindLeader(client_ports); !status.ok()) return status;
+  if (absl::Status status = cluster->WaitForLeader().status(); !status.ok()) return status;
   return cluster;
 }
 
-absl::Status EtcdCluster::FindLeader(const std::vector<int>& client_ports) {
+absl::Status EtcdCluster::StartMember(int member) {
+  std::string members;
+  for (int i = 0; i < kMembers; ++i) {
+    absl::StrAppend(&members, i == 0 ? "" : ",", "e", i, "=", Url(ports_[kMembers + i]));
+  }
+  const std::string name = absl::StrCat("e", member);
+  const std::string path = absl::StrCat(directory_, "/", name);
+  const std::string client_url = Url(ports_[member]);
+  const std::string peer_url = Url(ports_[kMembers + member]);
+  auto process = testing::Process::Start(
+      {.command = {program_, "--name=" + name, "--data-dir=" + path, "--initial-cluster=" + members,
+                   "--listen-client-urls=" + client_url, "--advertise-client-urls=" + client_url,
+                   "--listen-peer-urls=" + peer_url, "--initial-advertise-peer-urls=" + peer_url,
+                   "--logger=zap", "--log-level=error"},
+       .output_path = path + ".log"});
+  if (process.ok()) processes_[member] = *std::move(process);
+  return process.status();
+}
+
+std::string EtcdCluster::Target(int member) const {
+  return absl::StrCat("127.0.0.1:", ports_[member]);
+}
+
+absl::StatusOr<int> EtcdCluster::WaitForLeader() {
   const absl::Time deadline = absl::Now() + absl::Milliseconds(kLeaderDeadlineMs);
   std::string last_error;
   while (absl::Now() < deadline) {
     for (int i = 0; i < kMembers; ++i) {
       if (absl::Status status = processes_[i]->CheckRunning(); !status.ok()) return status;
-      const std::string target = absl::StrCat("127.0.0.1:", client_ports[i]);
-      const auto stub = etcdserverpb::Maintenance::NewStub(Connect(target, 1)[0]);
+      const auto stub = etcdserverpb::Maintenance::NewStub(Connect(Target(i), 1)[0]);
       grpc::ClientContext context;
       context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(1));
       etcdserverpb::StatusResponse response;
@@ -134,10 +131,8 @@ absl::Status EtcdCluster::FindLeader(const std::vector<int>& client_ports) {
       last_error = status.error_message();
       if (!status.ok() || response.leader() == 0 || response.leader() != response.header().member_id())
         continue;
-      leader_target_ = target;
-      follower_target_ = absl::StrCat("127.0.0.1:", client_ports[(i + 1) % kMembers]);
       version_ = response.version();
-      return absl::OkStatus();
+      return i;
     }
     absl::SleepFor(absl::Milliseconds(50));
   }
@@ -146,7 +141,7 @@ absl::Status EtcdCluster::FindLeader(const std::vector<int>& client_ports) {
 }
 
 absl::Status EtcdCluster::Fill(const KeySpace& space) {
-  const std::unique_ptr<EtcdStub> stub = etcdserverpb::KV::NewStub(Connect(leader_target_, 1)[0]);
+  const std::unique_ptr<EtcdStub> stub = etcdserverpb::KV::NewStub(Connect(Target(0), 1)[0]);
   const int batch_size =
       std::min(kOperationsPerTransactionMax, static_cast<int>(kTransactionBytesMax / space.value_bytes));
   Random random(0);
@@ -179,6 +174,12 @@ double EtcdCluster::CpuSeconds() const {
   return seconds;
 }
 
+uint64_t EtcdCluster::MemoryBytes() const {
+  uint64_t bytes = 0;
+  for (const auto& process : processes_) bytes += process->MemoryBytes();
+  return bytes;
+}
+
 absl::Status EtcdCluster::Stop() {
   absl::Status first;
   for (const auto& process : processes_) first.Update(process->Stop(kEtcdStopLimit).status());
@@ -198,6 +199,16 @@ Lanes EtcdGetLanes(const Channels& channels, int lanes, const KeySpace& space) {
 Lanes EtcdConditionalPutLanes(const Channels& channels, int lanes, const KeySpace& space) {
   return EtcdLanes<etcdserverpb::TxnRequest, etcdserverpb::TxnResponse>(
       channels, lanes, space, &EtcdStub::async::Txn, SetNextConditionalPut);
+}
+
+Attempt EtcdPutAttempt(const std::string& target) {
+  const std::shared_ptr<EtcdStub> stub = etcdserverpb::KV::NewStub(Connect(target, 1)[0]);
+  return [stub](grpc::ClientContext* context) {
+    etcdserverpb::PutRequest request;
+    request.set_key(KeyAt(0));
+    etcdserverpb::PutResponse response;
+    return stub->Put(context, request, &response);
+  };
 }
 
 }  // namespace lamppost::bench

@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_TESTS_BENCH_ETCD_H_
 #define LAMPPOST_TESTS_BENCH_ETCD_H_
 
+#include <cstdint>
 #include <memory>
 #include <string>
 #include <vector>
@@ -16,26 +17,33 @@ namespace lamppost::bench {
 // Not thread-safe.
 class EtcdCluster {
  public:
+  static constexpr int kMembers = 3;
+
   // `program` is the path of etcd. Returns when there is a leader.
   static absl::StatusOr<std::unique_ptr<EtcdCluster>> Start(const std::string& program,
                                                             const std::string& directory);
   // Writes all keys of the space. Fails unless a Get then finds a key, and a conditional Put succeeds.
   absl::Status Fill(const KeySpace& space);
+  absl::Status StartMember(int member);
+  void KillMember(int member) { processes_[member].reset(); }
   absl::Status Stop();
-  double CpuSeconds() const;
+  // Waits until a member reports that it leads, and returns it. REQUIRES: all members run.
+  absl::StatusOr<int> WaitForLeader();
 
-  // The leader's host:port. Puts that are sent there need no forwarding.
-  const std::string& leader_target() const { return leader_target_; }
-  const std::string& follower_target() const { return follower_target_; }
+  // Of all members. REQUIRES: all members run.
+  double CpuSeconds() const;
+  uint64_t MemoryBytes() const;
+  // host:port
+  std::string Target(int member) const;
   const std::string& version() const { return version_; }
 
  private:
-  EtcdCluster() = default;
-  absl::Status FindLeader(const std::vector<int>& client_ports);
+  EtcdCluster(std::string program, std::string directory, std::vector<int> ports);
 
+  const std::string program_;
+  const std::string directory_;
+  const std::vector<int> ports_;  // Those for clients, and then those for peers.
   std::vector<std::unique_ptr<testing::Process>> processes_;
-  std::string leader_target_;
-  std::string follower_target_;
   std::string version_;
 };
 
@@ -45,6 +53,8 @@ Lanes EtcdPutLanes(const Channels& channels, int lanes, const KeySpace& space);
 Lanes EtcdGetLanes(const Channels& channels, int lanes, const KeySpace& space);
 // Each call is a transaction that puts a key if it exists.
 Lanes EtcdConditionalPutLanes(const Channels& channels, int lanes, const KeySpace& space);
+// Returns an attempt to put one key at this host:port.
+Attempt EtcdPutAttempt(const std::string& target);
 
 }  // namespace lamppost::bench
 

@@ -114,6 +114,17 @@ Lanes UpdateMapLanes(const Channels& channels, int lanes, const MapSpace& space)
   return made;
 }
 
+Attempt PutAttempt(const std::string& target) {
+  const std::shared_ptr<Stub> stub = kv::v1::KvService::NewStub(Connect(target, 1)[0]);
+  return [stub](grpc::ClientContext* context) {
+    kv::v1::PutRequest request;
+    request.set_key(KeyAt(0));
+    request.mutable_value()->set_data("");
+    kv::v1::PutResponse response;
+    return stub->Put(context, request, &response);
+  };
+}
+
 absl::Status FillMaps(const std::shared_ptr<grpc::Channel>& channel, const MapSpace& space) {
   constexpr uint64_t kFieldsPerBatch = 5000;
   const std::unique_ptr<Stub> stub = kv::v1::KvService::NewStub(channel);

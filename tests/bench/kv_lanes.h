@@ -5,6 +5,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -35,6 +36,8 @@ Lanes IncrementLanes(const Channels& channels, int lanes, const KeySpace& space)
 Lanes GetLanes(const Channels& channels, int lanes, const KeySpace& space);
 // Each call gives a random field of a random map a new value.
 Lanes UpdateMapLanes(const Channels& channels, int lanes, const MapSpace& space);
+// Returns an attempt to put one key at this host:port.
+Attempt PutAttempt(const std::string& target);
 
 // Creates the maps with all their fields. Maps of each size have keys of their own.
 absl::Status FillMaps(const std::shared_ptr<grpc::Channel>& channel, const MapSpace& space);

@@ -6,6 +6,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/clock.h"
 #include "absl/time/time.h"
 
 namespace lamppost::bench {
@@ -120,6 +121,19 @@ LoadResult RunLoad(const Lanes& lanes, int64_t duration_ms) {
 
 LoadResult RunLoad(const Lanes& lanes, const LoadLimits& limits) {
   return Round(lanes, limits).Run();
+}
+
+absl::Status RepeatUntilSuccess(const Attempt& attempt) {
+  const Clock::time_point end = Clock::now() + std::chrono::minutes(1);
+  while (true) {
+    grpc::ClientContext context;
+    context.set_deadline(std::chrono::system_clock::now() + std::chrono::milliseconds(100));
+    const grpc::Status status = attempt(&context);
+    if (status.ok()) return absl::OkStatus();
+    if (Clock::now() >= end)
+      return absl::DeadlineExceededError("no call has succeeded for a minute: " + status.error_message());
+    absl::SleepFor(absl::Milliseconds(10));
+  }
 }
 
 std::vector<std::shared_ptr<grpc::Channel>> Connect(const std::string& target, int channels) {

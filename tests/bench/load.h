@@ -10,6 +10,8 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
+
 namespace lamppost::bench {
 
 // Makes one call after another. Not thread-safe, except for Cancel.
@@ -46,6 +48,12 @@ struct LoadLimits {
   std::function<bool()> enough;  // Called after each call, on several threads. May be empty.
 };
 LoadResult RunLoad(const Lanes& lanes, const LoadLimits& limits);
+
+// Makes one blocking call with the given context.
+using Attempt = std::function<grpc::Status(grpc::ClientContext*)>;
+// Repeats the attempt until it succeeds, for at most a minute. Each attempt has a short deadline, because a
+// server may hold a call that it has forwarded to a dead leader.
+absl::Status RepeatUntilSuccess(const Attempt& attempt);
 
 // Opens this number of channels to one server, each with its own connection.
 std::vector<std::shared_ptr<grpc::Channel>> Connect(const std::string& target, int channels);

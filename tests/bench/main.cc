@@ -1,5 +1,5 @@
-// bench: measures lamppost-kv on this machine. docs/reference/benchmarks.md explains the measurements and the
-// output.
+// bench: measures lamppost-kv and lamppost-rpc on this machine. docs/reference/benchmarks.md explains the
+// measurements and the output.
 #include <filesystem>
 #include <fstream>
 #include <iostream>

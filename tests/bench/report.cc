@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 
 namespace lamppost::bench {
 namespace {
@@ -62,14 +63,14 @@ std::string ServerTimeRatio(const Ratio& ratio) {
 
 std::string RatioLines(const Report& report) {
   std::string text =
-      absl::StrFormat("%-34s %-40s %6s  %-11s %s\n", "RATIO OF", "TO", "median", "min-max", "servers' time");
+      absl::StrFormat("%-42s %-46s %6s  %-11s %s\n", "RATIO OF", "TO", "median", "min-max", "servers' time");
   for (const Ratio& ratio : report.ratios) {
-    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f  %-11s %s\n", ratio.subject.name, ratio.base.name,
+    absl::StrAppendFormat(&text, "%-42s %-46s %6.2f  %-11s %s\n", ratio.subject.name, ratio.base.name,
                           ratio.median, absl::StrFormat("%.2f-%.2f", ratio.min, ratio.max),
                           ServerTimeRatio(ratio));
   }
   const auto add = [&text](const char* of, const char* to, double ratio) {
-    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f\n", of, to, ratio);
+    absl::StrAppendFormat(&text, "%-42s %-46s %6.2f\n", of, to, ratio);
   };
   if (report.catch_up && report.catch_up->redis) {
     const CatchUpResult& c = *report.catch_up;
@@ -95,14 +96,14 @@ std::string RatioLines(const Report& report) {
 }
 
 std::string ThroughputLines(const Report& report) {
-  constexpr char kHead[] = "%-42s %8s %8s %8s %10s %10s %8s %6s\n";
+  constexpr char kHead[] = "%-46s %8s %8s %8s %10s %10s %8s %6s\n";
   std::string text = absl::StrFormat(kHead, "ON THIS MACHINE", "calls/s", "p50 ms", "p99 ms", "client us",
                                      "servers us", "level ms", "errors");
   std::set<std::pair<std::string, double>> shown;  // Several ratios can share their rounds.
   for (const Ratio& ratio : report.ratios) {
     for (const Throughput* side : {&ratio.base, &ratio.subject}) {
       if (!shown.emplace(side->name, side->per_second).second) continue;
-      absl::StrAppendFormat(&text, "%-42s %8.0f %8.2f %8.2f %10.1f %10.1f %8.0f %6d\n", side->name,
+      absl::StrAppendFormat(&text, "%-46s %8.0f %8.2f %8.2f %10.1f %10.1f %8.0f %6d\n", side->name,
                             side->per_second, side->p50_us / 1000, side->p99_us / 1000, side->client_cpu_us,
                             side->server_cpu_us, side->settle_ms_max, side->errors);
       if (side->errors > 0) absl::StrAppend(&text, "    first error: ", side->first_error, "\n");
@@ -112,6 +113,23 @@ std::string ThroughputLines(const Report& report) {
          "client us, servers us: processor time per call, with the replication after the round; 0: not "
          "measured\n"
          "level ms: the longest time until the replicas had converged after a round\n";
+}
+
+std::string GroupCostLines(const Report& report) {
+  if (report.group_costs.empty()) return "";
+  std::string text = absl::StrFormat("\n%-24s %10s %15s   %s\n", "THREE PROCESSES", "MiB filled",
+                                     "MiB after load", "median pause after a kill in s (each one)");
+  const auto append_seconds = [](std::string* out, double seconds) {
+    absl::StrAppendFormat(out, "%.2f", seconds);
+  };
+  for (const GroupCosts& costs : report.group_costs) {
+    absl::StrAppendFormat(&text, "%-24s %10.0f %15.0f   %.2f (%s)\n", costs.servers,
+                          static_cast<double>(costs.filled_bytes) / kMebibyte,
+                          static_cast<double>(costs.after_load_bytes) / kMebibyte,
+                          Median(costs.pause_seconds),
+                          absl::StrJoin(costs.pause_seconds, " ", append_seconds));
+  }
+  return text;
 }
 
 std::string CatchUpLines(const CatchUpResult& c) {
@@ -187,6 +205,13 @@ ordered_json Json(const BacklogResult& result) {
           {"move_seconds", result.move_seconds}};
 }
 
+ordered_json Json(const GroupCosts& costs) {
+  return {{"servers", costs.servers},
+          {"resident_bytes_filled", costs.filled_bytes},
+          {"resident_bytes_after_load", costs.after_load_bytes},
+          {"pause_seconds", costs.pause_seconds}};
+}
+
 ordered_json Json(const ChurnCost& cost) {
   return {{"keys_per_second", cost.keys_per_second},
           {"cpu_us_per_key", cost.cpu_us_per_key},
@@ -251,7 +276,7 @@ std::string ToTable(const Report& report) {
       "%d processors for the servers and the client together; %.0f fdatasync/s of 4 KiB\n\n",
       options.nodes, options.channels, options.concurrency, options.value_bytes, options.key_space,
       options.pairs, options.round_ms, report.processors, report.syncs_per_second);
-  absl::StrAppend(&text, RatioLines(report), "\n", ThroughputLines(report));
+  absl::StrAppend(&text, RatioLines(report), "\n", ThroughputLines(report), GroupCostLines(report));
   if (report.idle_cpu_percent) {
     absl::StrAppendFormat(&text, "\nIDLE NODE: %.2f %% of a processor\n", *report.idle_cpu_percent);
   }
@@ -284,6 +309,7 @@ std::string ToJson(const Report& report) {
   for (const BacklogResult& result : report.backlog) json["backlog"].push_back(Json(result));
   json["ratios"] = ordered_json::array();
   for (const Ratio& ratio : report.ratios) json["ratios"].push_back(Json(ratio));
+  for (const GroupCosts& costs : report.group_costs) json["group_costs"].push_back(Json(costs));
   if (report.idle_cpu_percent) json["idle_cpu_percent"] = *report.idle_cpu_percent;
   if (report.catch_up) json["catch_up"] = Json(*report.catch_up);
   if (report.churn) json["churn"] = Json(*report.churn);

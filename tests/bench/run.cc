@@ -26,6 +26,7 @@
 #include "tests/bench/cluster.h"
 #include "tests/bench/commands.h"
 #include "tests/bench/files.h"
+#include "tests/bench/functions.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
@@ -122,6 +123,7 @@ class Runner {
     absl::Status status = MeasurePage();
     if (status.ok()) status = MeasureJobs();
     if (status.ok()) status = CompareWithEtcd();
+    if (status.ok()) status = MeasureFunctionServer();
     if (status.ok()) status = MeasureIdle();
     if (status.ok()) status = StartEcho(own_program);
     if (status.ok()) status = MeasureSyncNodes();
@@ -339,13 +341,18 @@ class Runner {
 
   absl::Status CompareWithEtcd() {
     if (!options_.parts.etcd) return absl::OkStatus();
-    const std::string program = FindProgram("etcd");
-    if (program.empty()) {
-      report_->notes.push_back("etcd: skipped, because it is not installed");
+    if (options_.etcd_program.empty()) {
+      report_->notes.push_back("etcd: skipped, because --etcd-program is not given");
       return absl::OkStatus();
     }
     PrintProgress("a pair with a witness, and three members of etcd");
-    return MeasureAgainstEtcd(program, Path("against-etcd"), report_);
+    return MeasureAgainstEtcd(Path("against-etcd"), report_);
+  }
+
+  absl::Status MeasureFunctionServer() {
+    if (!options_.parts.functions) return absl::OkStatus();
+    PrintProgress("the function server");
+    return MeasureFunctions(Path("functions"), report_);
   }
 
   // Returns empty paths if Redis is not installed, or if no selected part needs it.
