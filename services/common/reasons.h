@@ -87,6 +87,7 @@ inline constexpr char kParamsTooLarge[] = "PARAMS_TOO_LARGE";
 inline constexpr char kPlainText[] = "PLAIN_TEXT";
 inline constexpr char kPrimaryLost[] = "PRIMARY_LOST";
 inline constexpr char kProgressIntervalInvalid[] = "PROGRESS_INTERVAL_INVALID";
+inline constexpr char kProtocolMismatch[] = "PROTOCOL_MISMATCH";
 inline constexpr char kFilling[] = "FILLING";
 inline constexpr char kReplicasPending[] = "REPLICAS_PENDING";
 inline constexpr char kReplicasTooMany[] = "REPLICAS_TOO_MANY";
