@@ -66,13 +66,14 @@ write_files_of() {
     file != "" { print > file }'
 }
 
-# Prints the commands of a page, one per line. A table row that mentions grpcurl or curl must contain exactly one call.
+# Prints the commands of a page, one per line. A table row in which grpcurl or curl has an argument must contain
+# exactly one call.
 commands_of() {
   awk '
     /^```/ { block = block == "" ? $0 : ""; next }
     block == "```console" && /^\$ / { print substr($0, 3) }
     block == "" && match($0, /`lamppost [^`]+` \|$/) { print substr($0, RSTART + 1, RLENGTH - 4) }
-    block == "" && /^\|.*curl/ {
+    block == "" && /^\|.*curl [^|]/ {
       if (gsub(/curl/, "&") != 1 || !match($0, /`(grp)?curl [^`]+`/)) {
         print FILENAME ": this table row must contain exactly one call of curl or grpcurl: " $0 > "/dev/stderr"
         exit 1
