@@ -49,10 +49,10 @@ struct LoadLimits {
 };
 LoadResult RunLoad(const Lanes& lanes, const LoadLimits& limits);
 
-// Makes one blocking call with the given context.
+// Makes one blocking call with the given context. Must be thread-safe.
 using Attempt = std::function<grpc::Status(grpc::ClientContext*)>;
-// Repeats the attempt until it succeeds, for at most a minute. Each attempt has a short deadline, because a
-// server may hold a call that it has forwarded to a dead leader.
+// Starts an attempt every 50 ms, and returns when one has succeeded, or fails after 30 s. The attempts
+// overlap, because etcd holds a call that it has forwarded to a dead leader, even after the election.
 absl::Status RepeatUntilSuccess(const Attempt& attempt);
 
 // Opens this number of channels to one server, each with its own connection.
