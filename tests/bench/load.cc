@@ -146,8 +146,9 @@ absl::Status RepeatUntilSuccess(const Attempt& attempt) {
            std::chrono::system_clock::now() < deadline);
   for (grpc::ClientContext& context : contexts) context.TryCancel();
   if (success.HasBeenNotified()) return absl::OkStatus();
-  return absl::DeadlineExceededError(absl::StrCat("no call has succeeded for ", kAttemptsSeconds,
-                                                  " s: ", results.front().get().error_message()));
+  return absl::DeadlineExceededError(
+      absl::StrCat("no call has succeeded for ", kAttemptsSeconds,
+                   " s; the first error: ", results.front().get().error_message()));
 }
 
 std::vector<std::shared_ptr<grpc::Channel>> Connect(const std::string& target, int channels) {
