@@ -13,6 +13,7 @@
 #include "clients/cpp/retry.h"
 #include "clients/cpp/struct_json.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
 
@@ -29,44 +30,9 @@ uint64_t WallMs() {
   return static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::milliseconds>(now).count());
 }
 
-uint64_t Random64() {
-  std::random_device device;  // The kernel's random generator on Linux.
-  const uint64_t high = device();
-  return high << 32 | device();
-}
-
 void PutBigEndian(uint64_t value, size_t bytes, uint8_t* to) {
   for (size_t i = 0; i < bytes; ++i) to[i] = static_cast<uint8_t>(value >> (8 * (bytes - 1 - i)));
 }
-
-}  // namespace
-
-UuidV7Minter::UuidV7Minter(std::function<uint64_t()> wall_ms, std::function<uint64_t()> random)
-    : wall_ms_(wall_ms ? std::move(wall_ms) : WallMs), random_(random ? std::move(random) : Random64) {}
-
-rpc::RequestId UuidV7Minter::Mint() {
-  std::lock_guard<std::mutex> lock(mutex_);
-  const uint64_t now_ms = wall_ms_() & kTimeMask;
-  if (now_ms > time_ms_ || now_ms + kStepBackMsMax < time_ms_) {
-    time_ms_ = now_ms;
-    high_ = random_() & (kHighMask >> 1);  // Leaves the first bit free for additions.
-    low_ = random_() & kLowMask;
-  } else {
-    // Adds a random step, so that an id does not reveal the next one. The high part takes the carry.
-    low_ += (random_() & 0xffffffff) + 1;
-    high_ += low_ > kLowMask ? 1 : 0;
-    low_ &= kLowMask;
-    time_ms_ += high_ > kHighMask ? 1 : 0;
-    high_ &= kHighMask;
-  }
-  rpc::RequestId::Bytes bytes;
-  PutBigEndian(time_ms_, 6, bytes.data());
-  PutBigEndian(uint64_t{7} << 12 | high_, 2, bytes.data() + 6);
-  PutBigEndian(uint64_t{2} << 62 | low_, 8, bytes.data() + 8);
-  return rpc::RequestId(bytes);
-}
-
-namespace {
 
 ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,
                                       const FunctionEnvironment& environment) {
@@ -101,6 +67,31 @@ CallOutcome OutcomeOf(const rpc::v1::Outcome& answer) {
 }
 
 }  // namespace
+
+UuidV7Minter::UuidV7Minter(std::function<uint64_t()> wall_ms, std::function<uint64_t()> random)
+    : wall_ms_(wall_ms ? std::move(wall_ms) : WallMs), random_(random ? std::move(random) : RandomNumber) {}
+
+rpc::RequestId UuidV7Minter::Mint() {
+  std::lock_guard<std::mutex> lock(mutex_);
+  const uint64_t now_ms = wall_ms_() & kTimeMask;
+  if (now_ms > time_ms_ || now_ms + kStepBackMsMax < time_ms_) {
+    time_ms_ = now_ms;
+    high_ = random_() & (kHighMask >> 1);  // Leaves the first bit free for additions.
+    low_ = random_() & kLowMask;
+  } else {
+    // Adds a random step, so that an id does not reveal the next one. The high part takes the carry.
+    low_ += (random_() & 0xffffffff) + 1;
+    high_ += low_ > kLowMask ? 1 : 0;
+    low_ &= kLowMask;
+    time_ms_ += high_ > kHighMask ? 1 : 0;
+    high_ &= kHighMask;
+  }
+  rpc::RequestId::Bytes bytes;
+  PutBigEndian(time_ms_, 6, bytes.data());
+  PutBigEndian(uint64_t{7} << 12 | high_, 2, bytes.data() + 6);
+  PutBigEndian(uint64_t{2} << 62 | low_, 8, bytes.data() + 8);
+  return rpc::RequestId(bytes);
+}
 
 rpc::Json FunctionCallResult::result() const {
   return ok() ? JsonFromValue(answer.result()) : rpc::Json();

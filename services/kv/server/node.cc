@@ -28,7 +28,6 @@
 #include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/backup_room.h"
 #include "services/security/secret.h"
-#include "services/server/monitoring/metrics.h"
 #include "services/server/monitoring/process_metrics.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
@@ -177,8 +176,8 @@ bool HasScripts(const StoreReader& store) {
   return version.ok() && *version && !(*version)->IsTombstone();
 }
 
-}  // namespace
-
+// Fills in the answer to KvService.Status, as far as the replicator knows it. `lags`: the lags of
+// replicator.peers() in order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& replicator,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response) {
   const Origin self = replicator.me();
@@ -221,8 +220,6 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const ReplicatorView& r
   response->set_ledger_dropped(replicator.ledger().dropped());
   if (const auto refusal = replicator.WriteRefusal()) response->set_write_refusal(WriteRefusalOf(*refusal));
 }
-
-namespace {
 
 // Lets a request have the largest value that the node can store. A small node takes no larger requests than
 // it needs, because it has to hold them before it can reject them.
