@@ -3,7 +3,6 @@
 #ifndef LAMPPOST_CLIENTS_DIAGRAM_EVENT_H_
 #define LAMPPOST_CLIENTS_DIAGRAM_EVENT_H_
 
-#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <map>
@@ -25,7 +24,10 @@ struct MessageId {
   uint64_t counter = 0;  // The sender's Lamport counter when it sent the message.
   uint64_t serial = 0;   // Tells messages apart if the sender has lost its disk and repeats counters.
 
-  auto operator<=>(const MessageId&) const = default;
+  bool operator==(const MessageId&) const = default;
+  bool operator<(const MessageId& other) const {
+    return std::tie(from, to, counter, serial) < std::tie(other.from, other.to, other.counter, other.serial);
+  }
 };
 
 struct Event {
