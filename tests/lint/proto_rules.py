@@ -17,6 +17,8 @@ MESSAGES, FIELDS = 4, 2  # The numbers of FileDescriptorProto.message_type and D
 
 def wrong_options(file):
     path, package, options = pathlib.PurePosixPath(file["name"]), file["package"], file.get("options", {})
+    if "internal" in path.parts:  # No client generates code for the messages between nodes.
+        return
     wanted = {"javaMultipleFiles": True, "javaOuterClassname": path.stem.title().replace("_", "") + "Proto"}
     if package.startswith("lamppost."):
         wanted["goPackage"] = f"{path.parent};{''.join(package.split('.')[1:])}"
