@@ -151,7 +151,7 @@ class ClusterPicture {
 
 // | a member that   | serves if it    | and, in a pair, if                 |
 // | has answered    | accepts writes  | it names itself as the primary     |
-// | has not         | seems fit       | a peer forwards its clients to it |
+// | has not         | seems fit       | a peer forwards its clients to it  |
 bool IsServing(const ClusterPicture& cluster, const std::string& name) {
   const kv::v1::StatusResponse* const own = cluster.AnswerOf(name);
   if (own != nullptr) {

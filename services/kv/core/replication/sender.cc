@@ -307,7 +307,7 @@ uint64_t Sender::NextTimeoutMs() const {
 // | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
 // | gap, other incarnation    | the first such answer                 | rewinds and resumes                |
 // | busy                      | the first such answer                 | postpones its catch-up             |
-// | fenced                    |                                       | stays; Exchange reacts                |
+// | fenced                    |                                       | stays; Exchange reacts             |
 // | unknown member or process | the connection is new                 | probes                             |
 // | storage                   |                                       | is refused, but gets tombstones    |
 // | any other                 |                                       | is refused                         |

@@ -6,7 +6,7 @@
 // | channel            | task                                                      | next channel         |
 // | Arrival            | greets a client or a member, and waits unread for a route | one of the others    |
 // | Connection         | runs the commands in a Session                            | Arrival, for members |
-// | Tunnel             | forwards the bytes to the next hop, and back             | Arrival, for members |
+// | Tunnel             | forwards the bytes to the next hop, and back              | Arrival, for members |
 // | SentinelConnection | answers a client of the Sentinel port, with any route     | none                 |
 //
 // A member's tunnel carries one client after the other, each with channels of its own. In between, the tunnel
