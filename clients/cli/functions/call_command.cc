@@ -309,7 +309,7 @@ std::string FormatUnfinished(const rpc::v1::GetCallResponse& response) {
 
 Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view server) {
   Json object = {{"request_id", response.request_id()},
-                 {"state", EnumWord(response.state())},
+                 {"state", rpc::v1::CallState_Name(response.state())},
                  {"method", response.method()},
                  {"outcome", nullptr},
                  {"progress", nullptr},

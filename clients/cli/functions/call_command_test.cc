@@ -498,7 +498,7 @@ TEST_F(FunctionCommandsTest, OutcomeFindsTheStoredResultOnAnyServer) {
   EXPECT_EQ(Run({"outcome", kId, "-o", "raw"}), 0);
   EXPECT_EQ(out_, "two \"words\"");
   EXPECT_EQ(Run({"outcome", kId, "-o", "json"}), 0);
-  EXPECT_EQ(json::parse(out_)["state"], "done");
+  EXPECT_EQ(json::parse(out_)["state"], "CALL_STATE_DONE");
   EXPECT_EQ(json::parse(out_)["outcome"]["result"], "two \"words\"");
   FakeFunctionServer other("B");
   EXPECT_EQ(Run({"--server", other.address() + "," + server_.address(), "outcome", kId}), 0)
@@ -518,7 +518,7 @@ TEST_F(FunctionCommandsTest, OutcomeReportsThatACallIsStillRunning) {
   EXPECT_EQ(Run({"outcome", kId}), 4);
   EXPECT_EQ(out_, "running (wait)\n");
   EXPECT_EQ(Run({"outcome", kId, "-o", "json"}), 4);
-  EXPECT_EQ(json::parse(out_)["state"], "running");
+  EXPECT_EQ(json::parse(out_)["state"], "CALL_STATE_RUNNING");
   EXPECT_EQ(json::parse(out_)["outcome"], nullptr);
   server_.service().RefuseNext(MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_ID_EXPIRED", "old"));
   EXPECT_EQ(Run({"outcome", kId}), 4);
