@@ -225,12 +225,16 @@ void Engine::LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t
 }
 
 void Engine::Drain(const Times& now) {
+  call_log_.SetTime(now.wall_ms);
   draining_ = true;
   for (auto it = requests_.begin(); it != requests_.end();) {
     Request* const request = (it++)->second.get();
-    if (request->phase == Request::Phase::kVacant) Erase(request);
+    if (request->phase == Request::Phase::kVacant) {
+      Erase(request);
+    } else if (request->phase == Request::Phase::kWaiting) {
+      Reject(request, ShuttingDown());
+    }
   }
-  GrantSlots(now);
 }
 
 void Engine::KillAll(const Times& now) {

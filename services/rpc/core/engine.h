@@ -113,7 +113,7 @@ class Engine {
   // Makes sure that the clock can soon observe this counter (LamportClock::Observe).
   void Reserve(uint64_t counter);
 
-  // Rejects new calls and retries, and so keeps no places for them. Runs continue.
+  // Rejects new calls, retries and queued calls, and keeps no places. Calls that have a slot continue.
   void Drain(const Times& now);
   // Kills all runs. Idempotent ones are left for a retry after the next start; the outcome of the others
   // becomes unknown (SHUT_DOWN). Call Drain first. The engine is idle once the resulting outputs have been

@@ -8,6 +8,8 @@
 // | kWaiting                | yes           |                                                         |
 // | kRunningElsewhere       | not yet       | it takes the run over only if the owner is dead         |
 // | kReturning, kVacant     | not yet       | no caller waits for a run, but a retry may soon arrive  |
+//
+// During a shutdown, no call gets a slot. Its run could be killed halfway, which spends its id.
 #include <optional>
 #include <string>
 
@@ -35,6 +37,7 @@ void Engine::Admit(Request* request, const Times& now) {
 void Engine::AwaitSlot(Request* request, const Times& now) {
   Enqueue(request);
   if (request->callers.empty()) return RejectAndKeepPlace(request, AllCallersLeft(), now);
+  if (draining_) return Reject(request, ShuttingDown());
   request->phase = Request::Phase::kWaiting;
   CountAsWaiting(request);
 }
@@ -73,6 +76,7 @@ void Engine::ReleaseSlot(Request* request) {
 
 // Ends every input that may have changed a queue or freed a slot. Erases no request.
 void Engine::GrantSlots(const Times& now) {
+  if (draining_) changed_queues_.clear();
   while (!changed_queues_.empty()) {
     const std::string function = *changed_queues_.begin();
     changed_queues_.erase(function);

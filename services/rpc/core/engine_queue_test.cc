@@ -118,14 +118,16 @@ TEST_F(EngineQueueTest, AKeptPlaceDoesNotBindTheIdToItsParams) {
   EXPECT_THAT(RunAll(&server_), ElementsAre(1, 3, 2));
 }
 
-TEST_F(EngineQueueTest, AShutdownDoesNotWaitForKeptPlaces) {
+TEST_F(EngineQueueTest, AShutdownStartsNoQueuedCallAndKeepsNoPlaces) {
   Deploy(&server_, 1);
   server_.Leave(Deploy(&server_, 2));
-  const CallerId third = Deploy(&server_, 3);
-  Deploy(&server_, 4);
+  const CallerId waiting = Deploy(&server_, 3);
+  const CallerId looking = server_.Call(Version(4), "serial");  // The store has not answered yet.
   server_.engine()->Drain(*server_.now());
-  server_.Leave(third);
-  EXPECT_THAT(RunAll(&server_), ElementsAre(1, 4));
+  EXPECT_THAT(RunAll(&server_), ElementsAre(1));
+  EXPECT_EQ(AnswerOf(server_, waiting), "SHUTTING_DOWN");
+  EXPECT_EQ(AnswerOf(server_, looking), "SHUTTING_DOWN");
+  EXPECT_EQ(table_.records().size(), 1u);
   EXPECT_TRUE(server_.engine()->IsIdle());
 }
 
