@@ -118,6 +118,18 @@ limits() { grep -v 'core file' "/proc/$1/limits"; }
   EXPECT_EQ(Call("f"), "1000");
 }
 
+TEST_F(FunctionHostTest, AResultIncludesTheOutputThatIsStillInAFilter) {
+  WriteScript(directory_ + "/f", R"sh(#!/bin/bash
+sleep 1000 &
+echo first
+exec > >(sleep 0.1; cat)
+echo last
+)sh");
+  WriteManifest("f.json", R"({"command": ["./f"], "result": "text"})");
+  StartHost();
+  EXPECT_EQ(Call("f"), R"("first\nlast")");
+}
+
 TEST_F(FunctionHostTest, ProgramsStartInTheWorkDirectoryAndFindFilesBesideTheManifest) {
   WriteScript(directory_ + "/f", "cat >saved.json; cat \"$1\" >copy.json; [ ! ~ -ef . ] && echo 1\n");
   WriteManifest("text", "beside");

@@ -110,15 +110,16 @@ sigset_t AwaitedSignals() {
 class Guard {
  public:
   Guard(pid_t program, const ProgramLimits& limits)
-      : program_(program), grace_ms_(limits.grace_ms), limits_(limits) {}
+      : program_(program), grace_ms_(limits.grace_ms), linger_ms_(limits.linger_ms), limits_(limits) {}
 
   // Returns once the program has ended. Its descendants may be left.
   GuardReport AwaitEnd() {
     const sigset_t awaited = AwaitedSignals();
     int received = 0;
-    // During the grace period, the children may clean up for longer than the program.
-    while (ReapChildren() && (!reaped_ || kill_at_ms_)) {
+    while (ReapChildren()) {
       const uint64_t now_ms = ClockMs(CLOCK_MONOTONIC);
+      // The children may outlast the program for the rest of the grace period, or else for linger_ms.
+      if (reaped_ && !kill_at_ms_) kill_at_ms_ = now_ms + linger_ms_;
       if (received == kKillSignal || (kill_at_ms_ && now_ms >= *kill_at_ms_)) break;
       if (received == kTerminateSignal && !kill_at_ms_) {
         kill_at_ms_ = now_ms + grace_ms_;
@@ -171,9 +172,10 @@ class Guard {
 
   const pid_t program_;
   const uint64_t grace_ms_;
+  const uint64_t linger_ms_;
   LimitCheck limits_;
   bool reaped_ = false;                 // The program.
-  std::optional<uint64_t> kill_at_ms_;  // The end of the grace period, once that has begun.
+  std::optional<uint64_t> kill_at_ms_;  // Set once the program has got SIGTERM, or has ended.
   GuardReport report_;
 };
 

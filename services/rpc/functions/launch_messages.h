@@ -24,6 +24,7 @@ struct ProgramLimits {
   uint64_t cpu_s = 0;
   uint64_t memory_bytes = 0;     // As MemoryBytesOf counts them.
   uint64_t grace_ms = kGraceMs;  // 0: no time.
+  uint64_t linger_ms = 0;        // For the other processes to finish after the program has ended. 0: no time.
 };
 
 // The limit for which a guard has killed its program.

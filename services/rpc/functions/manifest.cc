@@ -39,6 +39,8 @@ constexpr absl::string_view kPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/u
 constexpr size_t kWordsMax = 256;
 constexpr size_t kVariablesMax = 256;
 constexpr uint64_t kMemoryBytesMin = uint64_t{8} << 20;
+// A script's output may still be in a filter that the shell does not wait for, as after `exec > >(tee log)`.
+constexpr uint64_t kLingerMs = 1000;
 constexpr uint64_t kNumberMax = uint64_t{1} << 50;
 
 absl::Status Invalid(absl::string_view message) {
@@ -207,6 +209,7 @@ void ReadLimits(Reader* reader, Manifest* manifest) {
   if (!reader->Number("memory_bytes_max", &limits.memory_bytes)) limits.memory_bytes = AllowedBytes() / 2;
   if (limits.memory_bytes < kMemoryBytesMin)
     reader->Refuse(absl::StrCat("memory_bytes_max: must be at least ", kMemoryBytesMin));
+  if (manifest->mode == Manifest::Mode::kProcess) limits.linger_ms = kLingerMs;
   if (!reader->Duration("cpu_limit", absl::Seconds(1), &limits.cpu_s)) return;
   if (limits.cpu_s == 0) reader->Refuse("cpu_limit: must be at least 1s");
   if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("cpu_limit: is not available for workers");
