@@ -175,6 +175,12 @@ class TerminalTest(CommandTest):
                 self.type("fg\na2\n", "b2")
                 self.type("\x04echo code$?\n", "code0")
 
+    def test_renews_while_another_process_of_its_job_waits_for_the_terminal(self):
+        command = f"lamppost lock {self.name} --ttl 4s -- sh -c 'echo; sleep 5'"
+        self.type(f"{command} | (read line; read line </dev/tty) &\necho $((6 * 7))\n", "42")
+        nodes.wait_for("the acquisition", self.is_taken)
+        nodes.wait_for("the release", lambda: not self.is_taken())
+
     def test_ctrl_c_ends_a_loop(self):
         loop = f'while :; do lamppost lock {self.name} -- sh -c "%s; exec sleep 600"; done'
         answer = r"echo \$((6 * 7))"

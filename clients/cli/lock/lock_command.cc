@@ -47,7 +47,8 @@ class SignalQueue {
       if (action.sa_handler != SIG_IGN) sigaddset(&awaited_, signal);  // Respects nohup.
     }
     sigset_t blocked = awaited_;
-    for (const int signal : {SIGTSTP, SIGTTOU}) sigaddset(&blocked, signal);
+    // The terminal sends these to a whole job. They must not stop the renewals while the command runs on.
+    for (const int signal : {SIGTSTP, SIGTTIN, SIGTTOU}) sigaddset(&blocked, signal);
     pthread_sigmask(SIG_BLOCK, &blocked, &blocked_before_);
   }
 
