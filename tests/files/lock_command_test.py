@@ -101,6 +101,10 @@ class LockCommandTest(CommandTest):
         nodes.wait_for("the release", lambda: not self.is_taken())
         self.assertFalse(is_running(group))
 
+    def test_lets_a_filter_pass_on_the_rest_of_the_output(self):
+        holder = self.start("lock", self.name, "--", "bash", "-c", "exec > >(sleep 0.1; cat); echo last")
+        self.assertEqual(self.finish(holder, 0), "last\n")
+
     def test_also_ends_a_group_that_the_command_has_started_but_no_daemon(self):
         holder = self.lock("""timeout 600 sh -c 'echo $PPID; exec sleep 600' & read line
                               setsid sh -c 'echo $$; exec sleep 600 >&- 2>&-' & read line""")

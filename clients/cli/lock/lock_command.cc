@@ -34,6 +34,9 @@ constexpr int kExitCannotRun = 126;
 constexpr int kExitNotFound = 127;
 constexpr int kExitBySignal = 128;
 
+// A script's output may still be in a filter that the shell does not wait for, as after `exec > >(tee log)`.
+constexpr int64_t kLingerMs = 1000;
+
 // Receives the signals that the lock command forwards. Create it before any thread that does not block them.
 class SignalQueue {
  public:
@@ -171,21 +174,27 @@ class LockCommand {
     return WEXITSTATUS(status);
   }
 
-  // | case                                  | SIGTERM | SIGKILL                                          |
-  // | the lock is lost                      | at once | after a fifteenth of the TTL, or at its deadline |
-  // | the command has ended, but not others | at once | after a third of the TTL                         |
+  // | case                            | SIGTERM         | SIGKILL                                          |
+  // | the lock is lost                | at once         | after a fifteenth of the TTL, or at its deadline |
+  // | the command ends, others remain | after kLingerMs | a third of the TTL later                         |
   void Supervise(ProcessGroup* group) {
     const int64_t ttl_ms = arguments_.options.ttl_ms;
+    int64_t term_ms = client::kNoDeadline;
     int64_t kill_ms = client::kNoDeadline;
     bool has_sent_sigterm = false;  // Many programs skip their clean-up at a second one.
     for (group->Update(); !group->has_ended(); group->Update()) {
       const int64_t now_ms = client_->time().NowMs();
-      if (!lock_.held()) kill_ms = std::min({kill_ms, now_ms + ttl_ms / 15, lock_.stop_deadline_ms()});
-      if (group->wait_status()) kill_ms = std::min(kill_ms, now_ms + ttl_ms / 3);
+      if (!lock_.held()) {
+        term_ms = now_ms;
+        kill_ms = std::min({kill_ms, now_ms + ttl_ms / 15, lock_.stop_deadline_ms()});
+      } else if (group->wait_status()) {
+        term_ms = std::min(term_ms, now_ms + kLingerMs);
+        kill_ms = term_ms + ttl_ms / 3;
+      }
       if (now_ms >= kill_ms) {
         group->Signal(SIGKILL);
       } else {
-        if (kill_ms != client::kNoDeadline && !std::exchange(has_sent_sigterm, true)) group->Signal(SIGTERM);
+        if (now_ms >= term_ms && !std::exchange(has_sent_sigterm, true)) group->Signal(SIGTERM);
         group->Resume();
       }
       const int signal = signals_.Next(check_interval_ms_);
