@@ -137,6 +137,23 @@ class LockCommandTest(CommandTest):
         nodes.wait_for("the end of the group", lambda: not is_running(group))
         self.finish(self.lock("true", "--no-wait"), 0)
 
+    def test_other_groups_and_sessions_end_with_a_killed_holder(self):
+        for wrapper in "timeout 600", "setsid":
+            with self.subTest(wrapper):
+                holder = self.start("lock", self.name + wrapper, "--", "sh", "-c",
+                                    f"{wrapper} sh -c 'sleep 2; cut -d \" \" -f 5 /proc/$$/stat; exec sleep 600'; exit")
+                group = int(holder.stdout.readline())
+                holder.kill()
+                nodes.wait_for("the end of the group", lambda: not is_running(group))
+
+    def test_a_lost_lock_ends_a_session_that_the_command_waits_for(self):
+        # As su(1) does. The session outlives its parent, because it ignores SIGTERM.
+        holder = self.lock("""setsid sh -c "trap '' TERM; echo \\$\\$; exec sleep 600 >&- 2>&-"; exit""", "--ttl", "6s")
+        group = int(holder.stdout.readline())
+        self.node.cli("del", self.name)
+        self.finish(holder, LOST)
+        self.assertFalse(is_running(group))
+
     def test_holds_the_lock_without_a_command(self):
         holder = self.start("lock", self.name, "--ttl", "6s", "-o", "json")
         self.assertEqual(json.loads(holder.stdout.readline())["value"], self.node.json("get", self.name)["value"])

@@ -7,64 +7,43 @@
 
 #include <cerrno>
 #include <csignal>
+#include <ctime>
 #include <filesystem>
-#include <map>
-#include <set>
-#include <sstream>
 #include <system_error>
 
-#include "absl/strings/numbers.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "clients/cli/io/files.h"
 #include "clients/cli/io/program.h"
+#include "services/rpc/functions/processes.h"
 
 namespace lamppost::cli {
 namespace {
 
-// Lets the kernel kill the caller's group as soon as the pipe closes, so also after a SIGKILL of the process
-// that holds it. Unlike PR_SET_PDEATHSIG, this reaches the whole group, and unlike a guard process, it cannot
-// be killed itself. The end that closes first signals the owner of the other one.
-bool TieToPipe(const int (&fds)[2]) {
+constexpr size_t kTiedGroupsMax = 128;  // Each takes two descriptors, and the renewals need some, too.
+constexpr int kPausePerCost = 100;      // Keeps the search for new groups below 1 % of a processor.
+
+// Lets the kernel kill the group as soon as the pipe closes, so also after a SIGKILL of the process that
+// holds it. Unlike PR_SET_PDEATHSIG, this reaches the whole group, and unlike a guard process, it cannot be
+// killed itself. The end that closes first signals the owner of the other one.
+bool TieToPipe(pid_t group, const std::array<int, 2>& fds) {
   for (const int fd : fds) {
-    if (fcntl(fd, F_SETOWN, -getpid()) != 0 || fcntl(fd, F_SETSIG, SIGKILL) != 0 ||
+    if (fcntl(fd, F_SETOWN, -group) != 0 || fcntl(fd, F_SETSIG, SIGKILL) != 0 ||
         fcntl(fd, F_SETFL, O_ASYNC) != 0)
       return false;
   }
   return true;
 }
 
-// Returns the groups of all descendants of this process in its session, except its own group.
-std::set<pid_t> GroupsOfDescendants() {
-  std::error_code error;
-  // The folder may be missing, or belong to another namespace.
-  if (std::filesystem::read_symlink("/proc/self", error) != std::to_string(getpid())) return {};
-  struct Child {
-    pid_t id = 0;
-    pid_t group = 0;
-  };
-  std::multimap<pid_t, Child> children;  // By their parent.
-  for (std::filesystem::directory_iterator it("/proc", error), end; it != end; it.increment(error)) {
-    Child child;
-    if (!absl::SimpleAtoi(it->path().filename().string(), &child.id) || getsid(child.id) != getsid(0))
-      continue;
-    const std::string stat = ReadFile(it->path() / "stat").value_or("");
-    std::istringstream fields(stat.substr(stat.rfind(')') + 1));  // The name can contain anything.
-    char state = 0;
-    pid_t parent = 0;
-    if (fields >> state >> parent >> child.group) children.emplace(parent, child);
-  }
-  std::set<pid_t> groups;
-  for (std::vector<pid_t> parents = {getpid()}; !parents.empty();) {
-    const auto node = children.extract(parents.back());
-    if (node.empty()) {
-      parents.pop_back();
-      continue;
-    }
-    parents.push_back(node.mapped().id);
-    if (node.mapped().group > 1 && node.mapped().group != getpgrp()) groups.insert(node.mapped().group);
-  }
-  return groups;
+// Closes the pipe without killing its group.
+void Untie(const std::array<int, 2>& fds) {
+  for (const int fd : fds) fcntl(fd, F_SETFL, 0);
+  for (const int fd : fds) close(fd);
+}
+
+absl::Duration TimeOf(clockid_t clock) {
+  timespec now = {};
+  clock_gettime(clock, &now);
+  return absl::DurationFromTimespec(now);
 }
 
 bool IsEmptyGroup(pid_t group) {
@@ -92,6 +71,9 @@ ProcessGroup::~ProcessGroup() {
   for (const int fd : {terminal_fd_, lifeline_fds_[0], lifeline_fds_[1]}) {
     if (fd >= 0) close(fd);
   }
+  for (const auto& [group, fds] : other_lifelines_) {
+    for (const int fd : fds) close(fd);
+  }
 }
 
 bool ProcessGroup::IsInForeground(pid_t group) const {
@@ -111,11 +93,11 @@ int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string>
   // An orphan that nothing reaps, as in many containers, would stay in the group for ever.
   prctl(PR_SET_CHILD_SUBREAPER, 1);
   int error_fds[2];
-  if (pipe2(lifeline_fds_, O_CLOEXEC) != 0 || pipe2(error_fds, O_CLOEXEC) != 0) return errno;
+  if (pipe2(lifeline_fds_.data(), O_CLOEXEC) != 0 || pipe2(error_fds, O_CLOEXEC) != 0) return errno;
   id_ = fork();
   if (id_ == 0) {
     // gRPC's threads may have held any lock during the fork, so only system calls are allowed here.
-    if (setpgid(0, 0) == 0 && TieToPipe(lifeline_fds_)) {
+    if (setpgid(0, 0) == 0 && TieToPipe(getpid(), lifeline_fds_)) {
       if (takes_terminal) tcsetpgrp(terminal_fd_, getpid());
       std::signal(SIGPIPE, SIG_DFL);
       sigprocmask(SIG_SETMASK, &blocked, nullptr);
@@ -134,9 +116,46 @@ int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string>
 
 void ProcessGroup::Signal(int signal) {
   if (signal == SIGINT) has_sent_sigint_ = true;
+  // Searches first, because a process of another session looks like a daemon once its parent has died.
+  const std::map<pid_t, pid_t> others = FindOtherGroups();
   if (!is_group_empty_) kill(-id_, signal);
-  for (const pid_t group : GroupsOfDescendants()) {
-    if (group != id_) kill(-group, signal);
+  const bool ends = signal == SIGTERM || signal == SIGKILL;
+  for (const auto& [group, session] : others) {
+    if (ends) ending_groups_.insert(group);
+    if (ends || session == getsid(0)) kill(-group, signal);
+  }
+}
+
+std::map<pid_t, pid_t> ProcessGroup::FindOtherGroups() const {
+  std::error_code error;
+  // The folder may be missing, or belong to another namespace.
+  if (std::filesystem::read_symlink("/proc/self", error) != std::to_string(getpid())) return {};
+  std::map<pid_t, pid_t> sessions;
+  for (const pid_t child : rpc::ChildrenOf(getpid())) {
+    const bool is_daemon = getsid(child) != getsid(0) && !ending_groups_.contains(getpgid(child));
+    if (is_daemon) continue;
+    std::vector<pid_t> family = rpc::DescendantsOf(child);
+    family.push_back(child);
+    for (const pid_t process : family) {
+      const pid_t group = getpgid(process);
+      if (group > 1 && group != id_ && group != getpgrp()) sessions[group] = getsid(process);
+    }
+  }
+  return sessions;
+}
+
+void ProcessGroup::TieOnly(const std::map<pid_t, pid_t>& groups) {
+  std::erase_if(other_lifelines_, [&](const auto& entry) {
+    if (groups.contains(entry.first)) return false;
+    Untie(entry.second);  // The group has ended, or has become a daemon.
+    return true;
+  });
+  for (const auto& [group, session] : groups) {
+    if (other_lifelines_.contains(group)) continue;
+    std::array<int, 2> fds;
+    if (other_lifelines_.size() == kTiedGroupsMax || pipe2(fds.data(), O_CLOEXEC) != 0) return;
+    other_lifelines_[group] = fds;
+    TieToPipe(group, fds);
   }
 }
 
@@ -151,7 +170,12 @@ void ProcessGroup::Update() {
     }
   }
   if (wait_status_ && IsEmptyGroup(id_)) is_group_empty_ = true;
-  has_ended_ = is_group_empty_ && GroupsOfDescendants().empty();
+  if (!is_group_empty_ && TimeOf(CLOCK_MONOTONIC) < next_search_) return;
+  const absl::Duration used_before = TimeOf(CLOCK_THREAD_CPUTIME_ID);
+  const std::map<pid_t, pid_t> others = FindOtherGroups();
+  TieOnly(others);
+  has_ended_ = is_group_empty_ && others.empty();
+  next_search_ = TimeOf(CLOCK_MONOTONIC) + (TimeOf(CLOCK_THREAD_CPUTIME_ID) - used_before) * kPausePerCost;
 }
 
 // | the program stops                         | then                                     |

@@ -1,7 +1,8 @@
 // Runs a program in a process group of its own, which cannot outlive this process.
 //
-// Descendants such as timeout(1) start further groups. Signal and has_ended cover these, too, but they
-// survive if this process is killed. A daemon, which starts a new session, is left alone.
+// Descendants such as timeout(1) start further groups, and su(1) starts another session. Signal and has_ended
+// cover these, too, and they die with this process once Update has found them. A daemon, which has left the
+// session and lost its parent, is left alone.
 //
 // The program has the standard streams of this process. For the user's shell, the two are one job: the group
 // gets the terminal when it needs it, and if the terminal stops the program, this process stops, too.
@@ -13,9 +14,14 @@
 #include <signal.h>
 #include <sys/types.h>
 
+#include <array>
+#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
+
+#include "absl/time/time.h"
 
 namespace lamppost::cli {
 
@@ -34,10 +40,11 @@ class ProcessGroup {
   // SIGTSTP, and SIGINT unless it is ignored.
   int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
 
+  // Other sessions get only SIGTERM and SIGKILL. Their parents forward the rest, and do their job control.
   void Signal(int signal);
-  // Collects the processes that have ended. Call it after each SIGCHLD. If the terminal has stopped the
-  // program, this stops the whole group and this process, and returns when the shell continues the job. The
-  // group then stays stopped until Resume.
+  // Collects the processes that have ended, and finds new groups. Call it after each SIGCHLD, and several
+  // times a second. If the terminal has stopped the program, this stops the whole group and this process, and
+  // returns when the shell continues the job. The group then stays stopped until Resume.
   void Update();
   // Continues a group that Update has left stopped.
   void Resume();
@@ -50,10 +57,17 @@ class ProcessGroup {
  private:
   bool IsInForeground(pid_t group) const;
   void OnStop(int signal);
+  // Returns the further groups of the program, each with its session.
+  std::map<pid_t, pid_t> FindOtherGroups() const;
+  // Makes these groups, and no other further ones, die with this process.
+  void TieOnly(const std::map<pid_t, pid_t>& groups);
 
   pid_t id_ = 0;  // Of the group and of the program.
   int terminal_fd_ = -1;
-  int lifeline_fds_[2] = {-1, -1};  // A pipe; see TieToPipe.
+  std::array<int, 2> lifeline_fds_ = {-1, -1};           // A pipe; see TieToPipe.
+  std::map<pid_t, std::array<int, 2>> other_lifelines_;  // By group.
+  std::set<pid_t> ending_groups_;  // Have got SIGTERM or SIGKILL, and so never count as daemons.
+  absl::Duration next_search_;     // For new groups, on the monotonic clock.
   std::optional<int> wait_status_;
   bool is_group_empty_ = false;  // Another group may then get its id.
   bool has_ended_ = false;
