@@ -150,8 +150,8 @@ Result<v1::ResolveConflictResponse> AdminClient::ResolveConflict(v1::ResolveConf
   const std::string request_id = call.request_id.empty() ? mint_request_id_() : call.request_id;
   request.set_request_id(request_id);
   request.set_replicas(call.replicas);
-  auto result = Run("ResolveConflict", CallKind::kRepeatableWrite, &AdminStub::ResolveConflict,
-                    std::move(request), call);
+  const CallKind kind = call.request_id.empty() ? CallKind::kRepeatableWrite : CallKind::kResumedWrite;
+  auto result = Run("ResolveConflict", kind, &AdminStub::ResolveConflict, std::move(request), call);
   result.request_id = request_id;
   return result;
 }

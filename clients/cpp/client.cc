@@ -417,6 +417,7 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   request.set_request_id(result.request_id);
   request.set_replicas(call.replicas);
   CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
+  if (!call.request_id.empty()) spec.kind = CallKind::kResumedWrite;
   if (RequestStaysWithItsNode(request))
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
   if (spec.failover == Failover::kNever) {
@@ -425,7 +426,6 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
       result.status = node.status();
       return result;
     }
-    spec.kind = CallKind::kResumedWrite;
     spec.node = node.value_or(0);
     // Only an earlier call makes an id that names a node. Any other id may be new.
     request.set_retry(WithoutNode(call.request_id) != call.request_id);

@@ -91,7 +91,8 @@ struct ClientEnvironment {
 struct CallOptions {
   // Replaces ClientOptions::timeout_ms.
   std::optional<int64_t> timeout_ms;
-  // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates one.
+  // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates one. An
+  // earlier call may have used the caller's id, so the outcome is unknown if no node runs this call.
   std::string request_id = {};
   // For Put, increments and updates of maps and sets: the time to live of the key. Unset: a Put does not
   // expire, and the others keep the expiry.

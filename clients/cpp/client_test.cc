@@ -686,6 +686,17 @@ TEST_F(ClientTest, UsesTheCallersRequestId) {
   EXPECT_EQ(network_.seen[0].request_id, "mine");
 }
 
+TEST_F(ClientTest, ARepeatedWriteThatReachesNoNodeKeepsItsUnknownOutcome) {
+  const CallOptions again = {.timeout_ms = 1000, .request_id = "mine"};
+  network_.Add(MakeError(absl::StatusCode::kFailedPrecondition, "WRONG_TYPE", "no"));
+  EXPECT_EQ(client_.UpdateSet("x", {.add = {"a"}}, again).outcome, Outcome::kFailed);
+  network_.Add(MakeError(absl::StatusCode::kDeadlineExceeded, "REPLICAS_PENDING", "wait"), Reach::kSent,
+               1000);
+  EXPECT_EQ(client_.Put("x", TextValue("1"), again).outcome, Outcome::kPending);
+  for (int i = 0; i < 32; ++i) network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_EQ(client_.Put("x", TextValue("1"), again).outcome, Outcome::kUnknown);
+}
+
 TEST_F(ClientTest, RejectsAnInvalidRequestIdWithoutSendingIt) {
   for (const std::string& id :
        {std::string(65, 'a'), std::string("a b"), std::string("a\nb"), std::string("\xc3\xa4")}) {

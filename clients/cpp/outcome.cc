@@ -58,17 +58,21 @@ bool IsAdmissionError(absl::StatusCode code) {
   }
 }
 
+bool IsDecidedByData(const absl::Status& status) {
+  const std::string reason = ErrorReason(status);
+  return reason == reasons::kConditionFailed || reason == reasons::kWrongType ||
+         reason == reasons::kValueNotInteger || reason == reasons::kCounterOverflow;
+}
+
 Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (status.ok()) return Effect::kDone;
-  if (kind == CallKind::kRead || IsFromWitness(status)) return Effect::kNone;
+  if (kind == CallKind::kRead || IsFromWitness(status) || IsDecidedByData(status)) return Effect::kNone;
   const std::string reason = ErrorReason(status);
-  // A node gives these reasons only for a request id that it does not know.
-  if (reason == reasons::kValueNotInteger || reason == reasons::kConditionFailed) return Effect::kNone;
+  if (reason == reasons::kReplicasPending) return Effect::kDone;
   if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
     return Effect::kPossible;
   }
   if (reach == Reach::kNotSent) return Effect::kNone;
-  if (reason == reasons::kReplicasPending) return Effect::kDone;
   if (reason == reasons::kStorageFailed || reason == reasons::kRunInterrupted ||
       reason == reasons::kPrimaryLost || reason == reasons::kOutcomeUnknown)
     return Effect::kPossible;

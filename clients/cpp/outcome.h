@@ -41,6 +41,10 @@ bool IsUnanswered(const absl::Status& status);
 // Whether a server uses this code to reject a request before processing it.
 bool IsAdmissionError(absl::StatusCode code);
 
+// Whether the stored data has made a write fail, as with a failed condition or a wrong type. A node gives
+// such an error only if it knows no attempt with this request id that has had an effect.
+bool IsDecidedByData(const absl::Status& status);
+
 // Evaluates the status of an attempt. A request had no effect if it was not sent, or if the server rejected
 // it: with a code such as INVALID_ARGUMENT, or with UNAVAILABLE and a Lamppost reason. There are exceptions:
 // after STORAGE_FAILED the write may be on disk, after PRIMARY_LOST or OUTCOME_UNKNOWN the other node of a

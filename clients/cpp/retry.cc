@@ -73,8 +73,9 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                           (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);
     const bool is_pair = is_bound || IsFromPair(end.status) ? IsPairAfter(end.status, node, deadline_ms)
                                                             : shape_ == Shape::kPair;
-    // If a condition fails at a pair, no earlier attempt has taken effect, and none can do so later.
-    if (is_pair && ErrorReason(end.status) == reasons::kConditionFailed) worst = Effect::kNone;
+    // A pair keeps such an error for the id. So no earlier attempt has taken effect, and none can do so
+    // later.
+    if (is_pair && IsDecidedByData(end.status)) worst = Effect::kNone;
 
     RetryDecision decision;
     if (end.status.ok()) {
