@@ -361,6 +361,19 @@ Shape Client::AskShape(size_t node, int64_t timeout_ms) {
   return response.shape() == v1::SHAPE_PAIR ? Shape::kPair : Shape::kCluster;
 }
 
+// Returns false if the node refuses the question, as for a caller without the role read.
+absl::StatusOr<bool> Client::HasWitness(size_t node, int64_t timeout_ms) {
+  constexpr int64_t kAnswerAgeMaxMs = 5000;  // An operator can add or remove the witness.
+  if (time().NowMs() < witness_known_until_ms_) return has_witness_.load();
+  v1::StatusResponse response;
+  const absl::Status status = stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status;
+  if (NodeIsInTrouble(status)) return status;
+  if (response.shape() == v1::SHAPE_WITNESS) return false;  // It refuses the write, too.
+  has_witness_ = response.pair().has_witness();
+  witness_known_until_ms_ = time().NowMs() + kAnswerAgeMaxMs;
+  return has_witness_.load();
+}
+
 // The request id of a write with Failover::kWithoutEffect names a node, and is final once it is marked.
 template <typename Request, typename Response>
 void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method, Request* request,
@@ -374,6 +387,13 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
     if constexpr (kIsWrite) {
       if (spec.failover == Failover::kWithoutEffect && !request->retry())
         request->set_request_id(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()));
+      if (spec.kind == CallKind::kResumedWrite && !request->retry()) {
+        const int64_t end_ms = time().NowMs() + timeout_ms;
+        const absl::StatusOr<bool> has_witness = HasWitness(node, timeout_ms);
+        if (!has_witness.ok()) return AttemptEnd{has_witness.status(), Reach::kNotSent};
+        request->set_retry(*has_witness);
+        timeout_ms = std::max<int64_t>(1, end_ms - time().NowMs());
+      }
     }
     result->response.Clear();
     AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
@@ -427,9 +447,14 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
       return result;
     }
     spec.node = node.value_or(0);
-    // Only an earlier call makes an id that names a node. Any other id may be new.
-    request.set_retry(WithoutNode(call.request_id) != call.request_id);
   }
+  // An earlier call with the caller's id may still be on its way. If this call has no effect, only the mark
+  // stops that one, too. But without a witness, the mark would keep a new increment or condition from running
+  // while a node is down. So such a write gets it here only if its id names a node, which proves an earlier
+  // call. Run marks the others if the pair has a witness.
+  const bool names_node = WithoutNode(call.request_id) != call.request_id;
+  request.set_retry(spec.kind == CallKind::kResumedWrite &&
+                    (spec.failover == Failover::kAlways || names_node));
   Run<Request, Response>(spec, stub_method, &request, &result);
   if (result.outcome != Outcome::kFailed) result.request_id = request.request_id();
   return result;

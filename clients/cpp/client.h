@@ -16,6 +16,7 @@
 
 #include <grpcpp/security/credentials.h>
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -246,12 +247,15 @@ class Client {
            Result<Response>* result);
   absl::Status ProbeNode(size_t node, Probe probe, int64_t timeout_ms);
   Shape AskShape(size_t node, int64_t timeout_ms);
+  absl::StatusOr<bool> HasWitness(size_t node, int64_t timeout_ms);
 
   const ClientOptions options_;
   const ClientEnvironment environment_;
   const std::shared_ptr<ClientSession> session_;  // May be null.
   ClientSession seen_elsewhere_;  // The sessions of all answers, except those of the first node.
   std::vector<std::unique_ptr<NodeStub>> stubs_;  // In the order of the connection's nodes.
+  std::atomic<bool> has_witness_{false};
+  std::atomic<int64_t> witness_known_until_ms_{0};
   Connection connection_;
 };
 

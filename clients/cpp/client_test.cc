@@ -475,6 +475,19 @@ TEST_F(PairClientTest, MovesAnIncrementWithTheCallersId) {
   EXPECT_EQ(TakeAttempts(), "1 2 ");
 }
 
+// Otherwise the attempt of an earlier call could arrive late, and take effect after this call has had none.
+TEST_F(PairClientTest, MarksAWriteWithTheCallersIdUnlessTheMarkCouldBlockIt) {
+  locking_.request_id = "mine";
+  EXPECT_TRUE(pair_.UpdateSet("x", {.remove = {"a"}}, {.timeout_ms = 1000, .request_id = "mine"}).ok());
+  EXPECT_TRUE(pair_.Put("lock", TextValue("1"), locking_).ok());
+  EXPECT_EQ(TakeAttempts(), "1* 1 ");
+  network_.has_witness = true;
+  network_.time->SleepMs(60'000);
+  EXPECT_TRUE(pair_.Put("lock", TextValue("1"), locking_).ok());
+  EXPECT_TRUE(pair_.Increment("x", 1).ok());
+  EXPECT_EQ(TakeAttempts(), "1* 1 ");
+}
+
 TEST_F(PairClientTest, AFailedConditionIsFinalEvenAfterAnAttemptThatMayStillArrive) {
   for (const absl::Status& first : {kLost, kSlow}) {
     network_.Add(first);

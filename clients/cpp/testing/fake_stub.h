@@ -59,6 +59,7 @@ struct FakeNetwork {
   std::map<std::string, v1::GetResponse> value_pages;  // By their page token.
   v1::ExpireRequest last_expire;
   Shape shape = Shape::kCluster;  // The question about it is not part of the script. kUnknown: it fails.
+  bool has_witness = false;       // Of a pair.
   std::set<int> witnesses;  // Their ports. They answer Status, and refuse other calls outside of the script.
   v1::Session answered_session;  // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
@@ -139,6 +140,7 @@ class FakeStub final : public NodeStub {
   AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
                     v1::StatusResponse* response) override {
     response->set_shape(network_->shape == Shape::kPair ? kv::v1::SHAPE_PAIR : kv::v1::SHAPE_CLUSTER);
+    if (network_->has_witness) response->mutable_pair()->mutable_witness();
     if (network_->witnesses.contains(port_)) response->set_shape(kv::v1::SHAPE_WITNESS);
     if (!request.has_clock()) return {network_->shape == Shape::kUnknown ? kRefused : absl::OkStatus()};
     return network_->Attempt({port_, "Status", "", request.clock().counter(), timeout_ms});
