@@ -216,6 +216,8 @@ void Engine::HandleTimer(Request* request, const Times& now) {
     request->next_operation.reset();
     return SubmitFor(request, std::move(operation));
   }
+  // A stopping server rejects retries, so a caller that still waits cannot return to the run.
+  if (draining_) request->abandon_at_ms.reset();
   if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
     Kill(request, reasons::kTimeLimit);
   } else if (request->abandon_at_ms && now.steady_ms >= *request->abandon_at_ms) {

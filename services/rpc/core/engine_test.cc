@@ -568,6 +568,19 @@ TEST_F(EngineTest, KillsAnAbandonedRunOnlyIfTheFunctionAllowsIt) {
   EXPECT_EQ(RecordOf(table_, other).outcome.error.reason, "CANCELLED");
 }
 
+TEST_F(EngineTest, FinishesARunWhoseCallerCannotReturnDuringAShutdown) {
+  const CallerId caller = server_.Call(kId, "killable");
+  server_.Settle();
+  server_.engine()->Drain(*server_.now());
+  server_.Leave(caller);  // Its attempt has timed out.
+  EXPECT_EQ(ReasonOf(server_, server_.Call(kId, "killable")), "SHUTTING_DOWN");
+  server_.Pass(300);
+  EXPECT_TRUE(server_.kills().empty());
+  server_.Finish(server_.last_run(), "1");
+  server_.Settle();
+  EXPECT_EQ(RecordOf(table_, kId).outcome.result, "1");
+}
+
 TEST_F(EngineTest, RunsACallOnceWhenStoreAnswersAreLost) {
   const CallerId caller = server_.Call(kId, "once");
   server_.Step(EngineServer::AnswerIs::kLost);  // The record exists, but the server does not know it.
