@@ -149,11 +149,13 @@ Failure CallFailure(const Context& context, const client::FunctionCallResult& re
   return failure;
 }
 
-// Explains a replayed outcome, because the user may have expected another run.
+// Explains a replayed outcome, because the user may have expected another run. A later attempt also gets a
+// replay if this command has started the run, as for any run that outlasts an attempt.
 void ReportReplay(Context* context, const client::FunctionCallResult& result) {
   const Arguments& arguments = context->arguments();
   const bool has_chosen_id = !arguments.functions.request_id.empty();
-  if (!has_chosen_id || !result.replayed || arguments.format == OutputFormat::kJson) return;
+  const bool is_of_earlier_call = has_chosen_id && result.replayed && result.attempts == 1;
+  if (!is_of_earlier_call || arguments.format == OutputFormat::kJson) return;
   *context->io().err << "replayed: this is the stored outcome of request id " << result.request_id
                      << "; to run the function again, use another request id\n";
 }

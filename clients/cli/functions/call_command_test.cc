@@ -379,6 +379,13 @@ TEST_F(FunctionCommandsTest, ReportsThatARepeatedCallIsReplayed) {
   }
 }
 
+TEST_F(FunctionCommandsTest, DoesNotCallItsOwnRunAReplay) {
+  server_.service().LoseReplies(1);
+  EXPECT_EQ(Run({"call", "count", "--request-id", "nightly"}), 0);
+  EXPECT_EQ(err_, "");
+  EXPECT_EQ(functions_->runs(), 1);
+}
+
 TEST_F(FunctionCommandsTest, ExitsWithCodeThreeAfterADefiniteFailure) {
   EXPECT_EQ(Run({"--server", DeadServer(), "--timeout", "300ms", "call", "echo"}), 3);
   EXPECT_THAT(err_, StartsWith("lamppost: failed: UNAVAILABLE/NOT_CONNECTED: "));
