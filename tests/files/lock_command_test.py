@@ -202,6 +202,11 @@ class TerminalTest(CommandTest):
         nodes.wait_for("the acquisition", self.is_taken)
         nodes.wait_for("the release", lambda: not self.is_taken())
 
+    def test_ctrl_z_does_not_end_the_renewals_of_a_job_that_runs_on_in_another_session(self):
+        job = r"setsid sh -c 'echo \$((6 * 7)); sleep 3'; exit"
+        self.type(f'lamppost lock {self.name} -- sh -c "{job}"; echo code$?\n', "42")
+        self.type("\x1a", "code0")
+
     def test_ctrl_c_ends_a_loop(self):
         loop = f'while :; do lamppost lock {self.name} -- sh -c "%s; exec sleep 600"; done'
         answer = r"echo \$((6 * 7))"

@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <system_error>
 
+#include "absl/algorithm/container.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "clients/cli/io/program.h"
@@ -181,6 +182,8 @@ void ProcessGroup::Update() {
 // | the program stops                         | then                                     |
 // | to use the terminal, which this group has | Resume gives it the terminal.            |
 // | by SIGSTOP, and lacks the terminal        | Its sender will continue it.             |
+// | while it has a process in another session | Resume continues it, because that        |
+// |                                           | process would run on without renewals.   |
 // | by a SIGTSTP that this process forwarded  | This process stops.                      |
 // | otherwise                                 | The group of this process stops, so that |
 // |                                           | the shell notices it also in a script.   |
@@ -191,11 +194,15 @@ void ProcessGroup::OnStop(int signal) {
   is_stopped_ = true;
   if (wants_terminal) needs_terminal_ = true;
   if (wants_terminal && IsInForeground(getpgrp())) return;
-  Signal(SIGSTOP);  // No process may run on while nothing supervises it.
-  if (has_terminal) tcsetpgrp(terminal_fd_, getpgrp());
-  kill(has_terminal || wants_terminal ? 0 : getpid(), SIGTSTP);
-  DeliverPending(SIGTSTP);
-  // Without a shell, the kernel discards that signal, and the program would stop again at once.
+  const auto is_in_this_session = [](const auto& group) { return group.second == getsid(0); };
+  if (absl::c_all_of(FindOtherGroups(), is_in_this_session)) {
+    Signal(SIGSTOP);  // No process may run on while nothing supervises it.
+    if (has_terminal) tcsetpgrp(terminal_fd_, getpgrp());
+    kill(has_terminal || wants_terminal ? 0 : getpid(), SIGTSTP);
+    DeliverPending(SIGTSTP);
+  }
+  // Without a shell, the kernel discards SIGTSTP. If this process has not stopped, the program would stop
+  // again at once.
   if (wants_terminal && !IsInForeground(getpgrp())) absl::SleepFor(absl::Milliseconds(10));
 }
 

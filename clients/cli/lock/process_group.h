@@ -44,7 +44,8 @@ class ProcessGroup {
   void Signal(int signal);
   // Collects the processes that have ended, and finds new groups. Call it after each SIGCHLD, and several
   // times a second. If the terminal has stopped the program, this stops the whole group and this process, and
-  // returns when the shell continues the job. The group then stays stopped until Resume.
+  // returns when the shell continues the job. The group then stays stopped until Resume. If the program has
+  // a process in another session, this process does not stop.
   void Update();
   // Continues a group that Update has left stopped.
   void Resume();
