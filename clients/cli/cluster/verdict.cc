@@ -701,7 +701,7 @@ class FindingSearch {
           section::kLoss,
           "the nodes have begun empty while the witness did not answer, and lack the data of an earlier pair "
           "at their addresses",
-          absl::StrCat("If you need that data, restore a backup. This warning ends when ", id, " restarts."));
+          "If you need that data, restore a backup. This warning ends once both nodes have restarted.");
     }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
       warn(section::kFullDisk,

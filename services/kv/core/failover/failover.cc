@@ -258,12 +258,15 @@ void Failover::NoteAddresses() {
 
 // Suppose that two blank stores wait, and that the operator gives one node a backup or its old store. The
 // other node must then take the cluster id of that data. So it keeps its own one provisional while it waits.
+//
+// Suppose that two blank stores begin while the witness does not answer. The primary stops being blank before
+// its replica gets in sync. So each node notes such a start from the election on.
 void Failover::LeaveNewStore() {
-  if (MayServe() || HasInSyncPeer()) {
-    has_begun_blank_ |= primary() != nullptr && state_.is_store_blank &&
-                        detector_.latest().state.is_store_blank && !record_.is_forced;
-    state_.is_store_new = state_.is_store_blank = false;
+  if (state_.is_store_blank) {
+    has_begun_blank_ |= detector_.latest().state.is_store_blank && witness_ && witness_->has_failed();
+    has_begun_blank_ &= state_.role != Role::kWaiting && !record_.is_forced;
   }
+  if (MayServe() || HasInSyncPeer()) state_.is_store_new = state_.is_store_blank = false;
   const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
   control_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
@@ -865,7 +868,7 @@ void Failover::UpdateReport() {
                   .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,
                   .yields_to_peer = record_.yields_to_peer,
-                  .has_begun_blank = has_begun_blank_,
+                  .has_begun_blank = has_begun_blank_ && !state_.is_store_blank,
                   .freshness = freshness()});
 }
 

@@ -869,6 +869,15 @@ TEST_F(BlankStoresTest, PairThatHasServedOnlyWarnsWhenTheWitnessReturns) {
   EXPECT_TRUE(a_->status().witness->knows_earlier_pair);
 }
 
+TEST_F(BlankStoresTest, ReplicaWarnsTooSoThatTheWarningOutlastsAFailover) {
+  Pass(6000, BlankB());
+  Pass(300, BlankB(Role::kPrimary, cluster_.replicator(1).me()));
+  Pass(300, PrimaryB());
+  ASSERT_TRUE(a_->state().role == Role::kReplica && a_->state().is_in_sync);
+  FindNoRecord(PrimaryB());
+  EXPECT_TRUE(a_->status().witness->knows_earlier_pair);
+}
+
 TEST_F(WitnessTest, ForceOverwritesTheRecordAndLastsUntilAPeerIsInSync) {
   Pass(300, PrimaryB());
   EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE");
