@@ -369,10 +369,12 @@ class FindingSearch {
     }
   }
 
-  // The nodes then reject each other, and the advice for that would mislead.
+  // The nodes then reject each other, and the advice for that would mislead. A restored node has an epoch
+  // only if it was forced while its peer was down.
   void FindUnfinishedRestore(const kv::v1::StatusResponse& status) {
     const std::string& id = status.node_id();
-    const bool has_backup = status.has_pair() && status.pair().epoch() == 0 && status.keys() > 0 &&
+    const bool may_be_restored = status.pair().epoch() == 0 || status.pair().witness().forced();
+    const bool has_backup = status.has_pair() && may_be_restored && status.keys() > 0 &&
                             status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER && !status.cluster_id().empty();
     if (!has_backup && !absl::c_linear_search(status.pair().witness().named(), kv::kRestoredPair)) return;
     has_unfinished_restore_ = true;

@@ -256,6 +256,15 @@ TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
   EXPECT_EQ(alone(""), start + ".");
 }
 
+TEST_F(VerdictTest, NamesAnUnfinishedRestoreAlsoAfterAForce) {
+  for (const char* const pair :
+       {"", "epoch: 2 primary: 'A' in_sync: 'A' witness { url: 'w' forced: true }"}) {
+    const std::string restored = "state: NODE_STATE_NOT_A_MEMBER keys: 7 cluster_id: 'new'" + Pair(pair);
+    EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", restored, kLost)})),
+                ::testing::StartsWith("Run 'lamppost restore --join'"));
+  }
+}
+
 TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
   const std::string waiting =
       "state: NODE_STATE_JOINING" + Pair("loss { description: 'A has lost its store' node_to_force: 'B' }");

@@ -81,7 +81,8 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                        .is_new = status.has_pair() && status.pair().epoch() == 0 &&
                                  status.state() != kv::v1::NODE_STATE_FILLING,
                        .serves_alone = ServesAlone(status),
-                       .has_deleted_files = status.files_deleted()};
+                       .has_deleted_files = status.files_deleted(),
+                       .is_forced = status.pair().witness().forced()};
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     if (peer.health() != kv::v1::HEALTH_UNREACHABLE) facts.reached_peers.insert(peer.node_id());
     facts.peers.insert(peer.node_id());

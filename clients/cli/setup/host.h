@@ -33,10 +33,14 @@ struct ServerFacts {
   std::set<std::string> reached_peers = {};
   bool serves_alone = false;       // No other node could take its clients over.
   bool has_deleted_files = false;  // Its store exists only while its process runs.
+  bool is_forced = false;          // It serves alone by force, instead of asking its witness.
 
   bool MayLackWrites() const { return is_pair && !is_primary && !is_new; }
-  // Only a restored store has a cluster id before it has met its peer.
-  bool WaitsWithBackup() const { return is_new && !cluster_id.empty(); }
+  // Only a restored store has a cluster id before it has met its peer. After a force, it is no longer new.
+  bool WaitsWithBackup() const {
+    const bool has_met_no_peer = is_new || (is_forced && peers == std::set<std::string>{""});
+    return has_met_no_peer && !cluster_id.empty();
+  }
 };
 
 struct BackupFacts {

@@ -597,6 +597,14 @@ TEST_F(RestorePlanTest, SecondNodeGivesUpItsDataOnlyForARestoredBackup) {
   EXPECT_THAT(Outcome("b", join_), HasSubstr("does not wait with a restored backup"));
 }
 
+TEST_F(RestorePlanTest, SecondNodeAlsoJoinsABackupThatWasForcedInItsAbsence) {
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .is_primary = true, .peers = {""}, .is_forced = true};
+  EXPECT_EQ(Outcome("b", join_), "copy");
+  EXPECT_THAT(Outcome("b", {}), HasSubstr("A has already restored a backup"));
+  hosts_["a"].state.peers = {"B"};  // A has the data from before a restore at B.
+  EXPECT_THAT(Outcome("b", join_), HasSubstr("does not wait with a restored backup"));
+}
+
 TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {
   hosts_["a"].agrees = false;
   EXPECT_EQ(Outcome("a", {}), "not confirmed");
