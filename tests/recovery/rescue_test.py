@@ -90,6 +90,26 @@ class LostStoreTest(ServerTest):
         self.assertEqual(a.call("MGET", "ids", "rescued"), [b"111", b"yes"])
         self.assertEqual(a.call("EVALSHA", sha, 0), 7)
 
+    def test_waiting_node_merges_nothing_because_its_peer_may_have_served(self):
+        a, b = self.a, self.b
+        a.call("RPUSH", "ready", 1)
+        b.stop()
+        wait_until_in_sync(a)
+        self.connect(a).pipeline(MOVE)
+        self.lose_store_of_a()
+        wait_until_protected(a, b)
+        b.stop()
+        wait_until_in_sync(a)
+        self.connect(a).pipeline(MOVE, "LREM running 1 1")  # The job runs again, and finishes.
+        a.stop()
+        b.start()
+        wait_for("B to ask the witness", lambda: "has let A serve alone" in b.cli("health", exit_codes=[3, 9]))
+        b.cli("rescue", self.store, self.folder() / "file", exit_codes=[3])
+        a.start()
+        wait_until_protected(a, b)
+        b.cli("rescue", self.store, self.folder() / "file", exit_codes=[NOT_MERGED])
+        self.assertEqual(a.call("KEYS", "*"), [])
+
     def test_without_writes_of_clients_it_merges_exactly_although_the_nodes_have_cleaned_up(self):
         a, b = self.a, self.b
         make_primary(b, [a, b])

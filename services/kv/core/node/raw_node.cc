@@ -88,10 +88,22 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
 }
 
 // Only the primary merges a rescue. A replica would miss the writes of clients that happen meanwhile.
+//
+// Suppose that A has got a new store, and has then served alone. B misses those writes of clients, too. So a
+// node that waits for such a successor merges nothing. After a loss, the successor waits as well.
 absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
   if (failover_ != nullptr && failover_->route().kind == Route::Kind::kTunnel) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
                      "cannot rescue: the other node is the primary; name that node in --node");
+  }
+  const std::string& owner = part.store.node_id;
+  const bool has_successor =
+      owner != replicator().options().node_id &&
+      replicator().version_vector().NewestIncarnation(owner) > part.version_vector.NewestIncarnation(owner);
+  if (failover_ != nullptr && has_successor && !Serves() && !failover_->status().loss) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotInSync,
+                     "cannot rescue yet: the other node has a new store, and may have served clients since; "
+                     "follow 'lamppost health' until a node serves, and run the command again");
   }
   absl::StatusOr<bool> is_merged = replicator_->Rescue(std::move(part));
   if (failover_ != nullptr && is_merged.value_or(false)) failover_->NoteRescue();
