@@ -15,6 +15,7 @@ no_options "$0" "$@"
 need_packages fixtures
 find_buf || die "cannot record the protos without buf: $WHY_NO_BUF"
 find_grpc_python || die "cannot record Sync messages without grpcio: $WHY_NO_GRPC_PYTHON"
+find_redis_server || die "cannot record the JSON of import and export without redis-server: $WHY_NO_REDIS_SERVER"
 package=${PACKAGE:-$(./run package | sed -n '/\.tar\.gz$/p')}
 folder=$("$GRPC_PYTHON" -B -m tests.compatibility.record "$package")
 python3 -B -m tests.compatibility.interface "$package"
