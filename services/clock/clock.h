@@ -139,6 +139,7 @@ struct Origin {
   friend bool operator==(const Origin& a, const Origin& b) {
     return a.incarnation == b.incarnation && a.node_id == b.node_id;
   }
+  friend bool operator!=(const Origin& a, const Origin& b) { return !(a == b); }
   friend bool operator<(const Origin& a, const Origin& b) {
     const int by_name = a.node_id.compare(b.node_id);
     return by_name != 0 ? by_name < 0 : a.incarnation < b.incarnation;
@@ -158,7 +159,11 @@ struct Timestamp {
   uint64_t counter = 0;
   Origin origin;
 
-  friend bool operator==(const Timestamp&, const Timestamp&) = default;
+  // Spelled out, because applications include this header with C++17.
+  friend bool operator==(const Timestamp& a, const Timestamp& b) {
+    return a.counter == b.counter && a.origin == b.origin;
+  }
+  friend bool operator!=(const Timestamp& a, const Timestamp& b) { return !(a == b); }
   friend bool operator<(const Timestamp& a, const Timestamp& b) {
     return a.counter != b.counter ? a.counter < b.counter : a.origin < b.origin;
   }

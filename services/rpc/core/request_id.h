@@ -32,6 +32,7 @@ class RequestId {
   std::optional<uint64_t> minted_ms() const;
 
   friend bool operator==(const RequestId& a, const RequestId& b) { return a.bytes_ == b.bytes_; }
+  friend bool operator!=(const RequestId& a, const RequestId& b) { return a.bytes_ != b.bytes_; }
   // Bytewise, so ids of version 7 are ordered by time.
   friend bool operator<(const RequestId& a, const RequestId& b) { return a.bytes_ < b.bytes_; }
 
