@@ -169,7 +169,7 @@ class TunnelTest(ClusterTest):
                        preamble(replica.id, "X"), preamble(replica.id, primary.id, cluster="other"),
                        preamble(replica.id, primary.id, cluster_id=1), preamble(replica.id, primary.id, cluster_id="x"),
                        preamble(replica.id, primary.id, client="a b"),
-                       valid.replace(b" 2\n", b" 1\n"), valid[:20] + b"\0", valid[:-1] + b"x" * MIB]:
+                       valid.replace(b" v1-1\n", b" v9-9\n"), valid[:20] + b"\0", valid[:-1] + b"x" * MIB]:
             self.assertIsNone(self.open_tunnel(primary, forged), forged[:100])
         self.assertIsNone(self.open_tunnel(replica, preamble(primary.id, replica.id)))
 

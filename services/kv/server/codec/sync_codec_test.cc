@@ -12,6 +12,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/protocol_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -420,6 +421,7 @@ TEST(SyncCodecTest, RejectsIdsBeyondTheirLimits) {
 
 TEST(SyncCodecTest, RejectsTooManyVersionVectorEntries) {
   const auto reason = [](auto wire, auto version_vector_of) {
+    ToProto(kProtocolVersion, wire.mutable_protocol());
     VersionVectorField* const version_vector = version_vector_of(&wire);
     while (version_vector->size() < 10000) {
       version_vector->Add()->mutable_origin()->set_incarnation(
