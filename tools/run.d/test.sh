@@ -144,16 +144,15 @@ end_build() {
 
 start=$SECONDS
 say "$tests"
+# These packages can bring a newer C library, after which everything would be compiled again.
+[ -z "$scope" ] || need_packages "${packages[@]}"
 need_build_tools
 # The processors compile a first part during the downloads and lint. If that fails, the tests report it. The rest is
 # compiled later, while tests wait.
 run_bazel build --config=opt --curses=no --show_progress_rate_limit=30 "${programs[@]}" //services/kv/core/... &
 at_exit end_build
 need_programs demo test
-if [ -n "$scope" ]; then
-  need_packages "${packages[@]}"
-  run_lint_checks check
-fi
+[ -z "$scope" ] || run_lint_checks check
 need_test_tools "$scope"
 say "building the programs and the first tests"
 wait
