@@ -93,7 +93,7 @@ std::string Drawing::Head() const {
 
 const char* Drawing::Axis() const {
   if (!is_pair_) return "↓ Lamport counter, not time";
-  return HasHybridCounter() ? "↓ Time. Bold: hybrid clock, a Lamport counter that jumps to UTC at each write"
+  return HasHybridCounter() ? "↓ Time. Bold: hybrid clock, a Lamport counter raised to UTC"
                             : "↓ Time, with Lamport counters";
 }
 
