@@ -89,7 +89,9 @@ class MemoryTest(LimitTest):
     def tearDown(self):
         self.assertTrue(self.honest.call("GET", "large") == LARGE)
         self.node.cli("put", "x", 10)
-        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX + SANITIZER_BYTES)
+        # A flood may exceed the limit for a moment (docs/reference/resources.md), because a thread returns freed memory
+        # only when it gets a processor. The clients ask for gigabytes.
+        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX * 9 // 8 + SANITIZER_BYTES)
 
     def leave_unread(self, *groups):
         """A group is a port, a number of clients, and the request of each. The node finds all requests at once."""
