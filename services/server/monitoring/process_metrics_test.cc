@@ -16,6 +16,9 @@ namespace {
 
 using ::testing::HasSubstr;
 
+// Taken before main, because the other tests of this program can run for minutes.
+const std::time_t kStartTime = std::time(nullptr);
+
 // Returns the values by name. Each family must have a single series.
 std::map<std::string, double> ValuesOf(const MetricFamilies& families) {
   std::map<std::string, double> values;
@@ -43,7 +46,7 @@ TEST(ProcessMetricsTest, ReportsPlausibleValues) {
   EXPECT_GE(values["process_open_fds"], 3);
   EXPECT_GT(values["process_max_fds"], values["process_open_fds"]);
   EXPECT_GE(values["process_threads"], 1);
-  EXPECT_NEAR(values["process_start_time_seconds"], static_cast<double>(time(nullptr)), 60);
+  EXPECT_NEAR(values["process_start_time_seconds"], static_cast<double>(kStartTime), 60);
   EXPECT_EQ(ValuesOf(metrics.Collect())["process_start_time_seconds"], values["process_start_time_seconds"]);
 }
 
