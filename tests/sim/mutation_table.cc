@@ -87,7 +87,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"no-repair", {"I14"}, kCluster, "version_lost_without_a_trace.plan"},
       {"store-trusted", {"I5"}},
       {"partial-sync-kept", {"I5"}, kCluster, "partially_synced_deletion.plan"},
-      {"catch-up-not-reconsidered", {"I5"}, 8652},
+      {"catch-up-not-reconsidered", {"I5"}, kCluster, "catch_up_not_reconsidered.plan"},
       {"full-sync-halfway", {"I5"}, kCluster, "full_sync_halfway.plan"},
       {"loser-not-recorded", {"oracle"}},
       {"late-loser-not-recorded", {"oracle"}},
