@@ -16,10 +16,11 @@ export class Core {
 
   constructor(module, snapshot) {
     // The core has no I/O, except that a failed check writes its message.
-    const system = new Proxy(
-      {},
-      { get: (_, name) => (name === 'fd_write' ? (...words) => this.#write(...words) : () => 0) },
-    );
+    const answer = (name, words) => {
+      if (name.startsWith('_Z')) throw new Error(`the build lacks the C++ function ${name}`);
+      return name === 'fd_write' ? this.#write(...words) : 0;
+    };
+    const system = new Proxy({}, { get: (_, name) => (...words) => answer(name, words) });
     this.#exports = new WebAssembly.Instance(module, { env: system, wasi_snapshot_preview1: system }).exports;
     const { memory, _initialize: initialize, create } = this.#exports;
     initialize();

@@ -66,12 +66,15 @@ build_core() {
   compile replicator services/{clock,kv/core/{value,store,replication}}/*.cc services/common/{error,text}.cc services/storage/{coding,testing/memory_storage}.cc &
   compile diagram clients/diagram/*.cc
   wait $!
+  # The page runs only clusters, so it leaves out the class Failover. core.js throws if the core calls it.
+  rm services/kv/core/failover/failover.cc
   compile node services/kv/core/{failover,node}/*.cc
   compile script services/kv/core/testing/*.cc tests/mutations/{mutation,linked}.cc &
   compile playground playground/*.cc
   wait $!
   em++ -O1 -g0 "$cache"/{replicator,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM -sMALLOC=emmalloc \
-    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2
+    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2 \
+    -sERROR_ON_UNDEFINED_SYMBOLS=0 -sWARN_ON_UNDEFINED_SYMBOLS=0
   wasm-opt -Oz --low-memory-unused --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"
 }
