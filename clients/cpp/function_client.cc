@@ -103,6 +103,7 @@ struct FunctionClient::Started {
   int64_t started_ms = 0;
   std::optional<int64_t> deadline_ms;  // On environment_.time.
   CallRoute route;
+  int received_attempts = 0;  // The attempts that a server may have acted on.
 };
 
 FunctionClient::FunctionClient(FunctionClientOptions options, FunctionEnvironment environment)
@@ -185,7 +186,9 @@ AttemptEnd FunctionClient::Attempt(const FunctionCallOptions& call, Request* req
     request->set_request_store_id(store_id);
     AttemptEnd end = send(clock, CallPlan{left_ms(), destination->server});
     if (ErrorReason(end.status) != reasons::kRequestStoreMismatch) {
-      if (route.may_have_run || EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone)
+      const bool is_received = EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone;
+      started->received_attempts += is_received ? 1 : 0;
+      if (route.may_have_run || is_received)
         route = {true, store_id, IsUnanswered(end.status) ? end.server : ""};
       return end;
     }
@@ -235,6 +238,7 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
     result.answer.Swap(response->mutable_outcome());
     result.server_clock = response->clock();
     result.replayed = response->replayed();
+    result.ran_before = result.replayed && started.received_attempts == 1;
   } else {
     result.outcome = end.outcome == Outcome::kUnknown ? CallOutcome::kUnknown : CallOutcome::kFailed;
   }

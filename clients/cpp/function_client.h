@@ -130,7 +130,8 @@ struct FunctionCallResult {
   // Valid if status.ok(): a result, an error or unknown. An error has the end of a program's output.
   rpc::v1::Outcome answer;
   clock::v1::Timestamp server_clock;  // From the answer.
-  bool replayed = false;              // The outcome comes from an earlier call.
+  bool replayed = false;              // An earlier call or attempt has started the run.
+  bool ran_before = false;            // With `replayed`: no attempt of this call can have started it.
   // For kUnknown with an error: the servers that another client may use for a retry, because they have the
   // request store in which the call may have run. Empty if that store is gone.
   std::vector<Address> retry_servers;

@@ -149,13 +149,10 @@ Failure CallFailure(const Context& context, const client::FunctionCallResult& re
   return failure;
 }
 
-// Explains a replayed outcome, because the user may have expected another run. A later attempt also gets a
-// replay if this command has started the run, as for any run that outlasts an attempt.
+// Explains a replayed outcome, because the user may have expected another run.
 void ReportReplay(Context* context, const client::FunctionCallResult& result) {
   const Arguments& arguments = context->arguments();
-  const bool has_chosen_id = !arguments.functions.request_id.empty();
-  const bool is_of_earlier_call = has_chosen_id && result.replayed && result.attempts == 1;
-  if (!is_of_earlier_call || arguments.format == OutputFormat::kJson) return;
+  if (!result.ran_before || arguments.format == OutputFormat::kJson) return;
   *context->io().err << "replayed: this is the stored outcome of request id " << result.request_id
                      << "; to run the function again, use another request id\n";
 }

@@ -22,6 +22,7 @@
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/duration_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
@@ -375,6 +376,10 @@ TEST_F(FunctionCommandsTest, ReportsThatARepeatedCallIsReplayed) {
     EXPECT_THAT(err_, Not(HasSubstr("replayed")));
     EXPECT_EQ(Run(call), exit_code);
     EXPECT_THAT(err_, ::testing::EndsWith(note));
+    server.service().RefuseNext(
+        MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown, "stopping", 1));
+    EXPECT_EQ(Run(call), exit_code);
+    EXPECT_THAT(err_, ::testing::EndsWith(note)) << "a rejected attempt starts no run";
     EXPECT_EQ(functions_->runs(), 1);
   }
 }
