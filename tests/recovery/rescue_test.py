@@ -90,6 +90,19 @@ class LostStoreTest(ServerTest):
         self.assertEqual(a.call("MGET", "ids", "rescued"), [b"111", b"yes"])
         self.assertEqual(a.call("EVALSHA", sha, 0), 7)
 
+    def test_it_warns_while_the_merged_writes_are_on_one_disk(self):
+        a, b = self.a, self.b
+        b.stop()
+        wait_until_in_sync(a)
+        a.call("SET", "rescued", "yes")
+        self.lose_store_of_a()
+        wait_until_protected(a, b)
+        a.cut_power()
+        result = subprocess.run([PROGRAMS.cli, "--node", b.address, "--timeout", "30s", "rescue", self.store],
+                                text=True, capture_output=True, check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertIn("only B may have the rescued writes so far; keep DIR", result.stderr)
+
     def test_waiting_node_merges_nothing_because_its_peer_may_have_served(self):
         a, b = self.a, self.b
         a.call("RPUSH", "ready", 1)

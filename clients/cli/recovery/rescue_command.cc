@@ -384,20 +384,27 @@ class RescueAtNode {
   }
 
   // The merged writes are on one disk until the peers have fetched them. Waits only for peers that answer.
+  // A silent peer may be about to take over without these writes, so the command warns if no peer has them.
   void AwaitPeers(const kv::VersionVector& merged) {
     constexpr absl::Duration kWaitMax = absl::Minutes(1);
-    const auto is_behind = [&](const kv::v1::PeerStatus& peer) {
+    const auto has_writes = [&](const kv::v1::PeerStatus& peer) {
       kv::VersionVector held;
       for (const auto& entry : peer.version_vector())
         held.Raise(lamppost::FromProto(entry.origin()), entry.counter());
-      return peer.health() != kv::v1::HEALTH_UNREACHABLE && !merged.IsCoveredBy(held);
+      return merged.IsCoveredBy(held);
+    };
+    const auto is_fetching = [&](const kv::v1::PeerStatus& peer) {
+      return peer.health() != kv::v1::HEALTH_UNREACHABLE && !has_writes(peer);
     };
     const auto client = context_->MakeClient();
     for (const absl::Time end = absl::Now() + kWaitMax; absl::Now() < end;
          absl::SleepFor(absl::Milliseconds(100))) {
       const auto answer = client->Status({.timeout_ms = kDefaultTimeoutMs});
       if (!answer.ok()) break;
-      if (std::ranges::none_of(answer.response.peers(), is_behind)) return;
+      const auto& peers = answer.response.peers();
+      if (std::ranges::any_of(peers, is_fetching)) continue;
+      if (peers.empty() || std::ranges::any_of(peers, has_writes)) return;
+      break;
     }
     *context_->io().err
         << "warning: only " << node_.node_id
