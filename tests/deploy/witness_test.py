@@ -45,6 +45,12 @@ class WitnessTest(unittest.TestCase):
         pair.hosts.heal()
         pair.await_everywhere("GET lock", primary)
 
+    def test_script_under_a_lock_outlasts_the_node_of_its_host(self):
+        host = self.pair.host("A")
+        self.addCleanup(host.run, "systemctl start lamppost-kv@A")
+        script = "systemctl stop lamppost-kv@A && lamppost put --guard report done && lamppost get report"
+        self.assertRegex(host.run(f"lamppost lock nightly -- sh -c '{script}'"), "^OK .*\ndone\n$")
+
     def test_each_host_may_fail_while_the_status_shows_protection(self):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):

@@ -854,7 +854,11 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   if (arguments.verb == Verb::kLock) {
     if (const auto status = CheckLockArguments(&raw.lock); !status.ok()) return UsageError(status.message());
     arguments.lock = std::move(raw.lock.arguments);
-    // Adds the peers, so that the holder keeps its lock if the node of this host fails.
+  }
+  // Adds the peers, so that the holder keeps its lock, and its script goes on, if the node of this host
+  // fails.
+  const bool is_under_lock = std::getenv(kLockNameVariable) != nullptr;
+  if (arguments.verb == Verb::kLock || (is_under_lock && IsAboutKeys(arguments.verb))) {
     arguments.nodes.insert(arguments.nodes.end(), arguments.peers_of_host.begin(),
                            arguments.peers_of_host.end());
   }

@@ -83,6 +83,7 @@ struct RedisArguments {
 };
 
 enum class Verb {
+  // These read or write keys; see IsAboutKeys.
   kPut,
   kGet,
   kDelete,
@@ -100,18 +101,19 @@ enum class Verb {
   kSetDelete,
   kWrite,
   kScan,
+  kLoad,
+  kDump,
+  kWatch,
+
   kDiskUsage,
   kHealth,
   kStatus,
-  kLoad,
-  kDump,
   kImport,
   kExport,
   kSetup,
   kRestore,
   kMember,
   kHandOver,
-  kWatch,
   kLock,
   kCall,
   kFunctions,
@@ -129,6 +131,11 @@ enum class Verb {
   kSecret,
   kTls,
 };
+
+// Whether the command reads or writes keys, so that either node of a pair gives the same answer.
+inline bool IsAboutKeys(Verb verb) {
+  return verb <= Verb::kWatch;
+}
 
 // Whether the command uses function servers (--server) instead of nodes (--node).
 inline bool IsAboutFunctions(Verb verb) {

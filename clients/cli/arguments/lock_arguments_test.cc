@@ -36,8 +36,18 @@ TEST_F(LockArgumentsTest, AHolderAlsoUsesThePeersOfItsHost) {
   HostDefaults defaults;
   defaults.nodes = *ParseAddresses("127.0.0.1:1");
   defaults.peers = *ParseAddresses("10.0.0.2:1");
-  const char* const argv[] = {"lamppost", "lock", "x"};
-  EXPECT_EQ(ParseArguments(3, argv, defaults).arguments.value().nodes.size(), 2u);
+  const auto count_nodes = [&](std::vector<const char*> words) {
+    words.insert(words.begin(), "lamppost");
+    return ParseArguments(words.size(), words.data(), defaults).arguments.value().nodes.size();
+  };
+  EXPECT_EQ(count_nodes({"lock", "x"}), 2u);
+  EXPECT_EQ(count_nodes({"get", "x"}), 1u);
+  setenv(kLockNameVariable, "x", /*overwrite=*/1);
+  EXPECT_EQ(count_nodes({"get", "x"}), 2u);
+  EXPECT_EQ(count_nodes({"put", "x", "1"}), 2u);
+  EXPECT_EQ(count_nodes({"put", "x", "1", "--node", "10.0.0.3:1"}), 1u);
+  EXPECT_EQ(count_nodes({"status"}), 1u);
+  unsetenv(kLockNameVariable);
 }
 
 TEST_F(LockArgumentsTest, AGuardNeedsItsLock) {
