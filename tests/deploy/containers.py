@@ -23,7 +23,7 @@ IMITATED = set(
     "cap_drop command depends_on entrypoint environment healthcheck image init network_mode networks user "
     "volumes".split()
 )
-IGNORED = {"build", "ports", "pull_policy", "restart"}
+IGNORED = {"build", "ports", "pull_policy", "restart", "stop_grace_period"}
 LIMIT_S = 120
 _numbers = itertools.count()
 
