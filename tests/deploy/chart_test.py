@@ -391,7 +391,8 @@ class ClusterTest(NamespaceTest):
         self.sh(documented("Replace a volume")[0].replace("lamppost-1", before.name))
         self.wait_for("a new witness", lambda: self.pod("witness-0") is not before)
         status = "kubectl exec lamppost-witness-0 -- lamppost --timeout 2s -o json status"
-        self.wait_for("its record", lambda: json.loads(self.attempt(status).stdout or "{}").get("keys") == 1)
+        self.wait_for("the pair's record and its registration",
+                      lambda: json.loads(self.attempt(status).stdout or "{}").get("keys") == 2)
         self.assert_protected()
         self.check_empty_pod_copies_from_a_pod_that_may_not_serve()
         self.check_restore(2)
