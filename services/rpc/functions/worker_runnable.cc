@@ -52,7 +52,8 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
   }
 
  private:
-  // Assigns waiting calls to idle and new workers.
+  // Assigns waiting calls to idle and new workers. Releases a retired pool that has nothing left to do, so
+  // the caller must hold a reference.
   void Serve() {
     while (!waiting_.empty()) {
       if (host_->stopping()) {
@@ -65,6 +66,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
       CancelIdleTimer(worker);
       worker->Take(TakeFirst());
     }
+    if (workers_.empty()) self_.reset();
   }
 
   WorkerCall TakeFirst() {
@@ -118,13 +120,11 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
   }
 
   void HasEnded(Worker* worker) {
-    const auto self = shared_from_this();
     CancelIdleTimer(worker);
     const bool has_failed = !worker->has_answered() && !worker->was_killed() && !host_->stopping();
     workers_.erase(worker);
     if (has_failed) BackOff();
     Serve();
-    if (retired_ && workers_.empty() && waiting_.empty()) self_.reset();
   }
 
   // Delays further starts, so that workers that exit at once do not overload the machine.
@@ -147,7 +147,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
   std::map<Worker*, std::shared_ptr<Worker>> workers_;
   std::deque<WorkerCall> waiting_;  // Limited by the engine.
   bool retired_ = false;
-  std::shared_ptr<WorkerPool> self_;  // When retired: keeps this object until the last worker has ended.
+  std::shared_ptr<WorkerPool> self_;  // When retired: keeps this object while it has workers or calls.
   int failures_ = 0;                  // Consecutive worker failures.
   std::optional<ProgramHost::TimerId> back_off_timer_;
 };
