@@ -24,7 +24,7 @@ using Outcome = RequestRecord::Outcome;
 struct DecidedError {
   Outcome outcome;
   absl::StatusCode code;
-  absl::string_view reason;
+  const char* reason;  // With UBSan, GCC cannot make a string_view of it at compile time.
   absl::string_view what;
 };
 constexpr DecidedError kDecidedErrors[] = {
